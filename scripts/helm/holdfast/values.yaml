@@ -2,19 +2,34 @@
 image:
   repository: holdfast
   tag: ""
+  # The version of Holdfast in the image, if `tag` does not begin with it. Empty: the chart's version.
+  version: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
 # The name of the cluster. Nodes refuse data of another cluster.
 cluster: holdfast
 
+# The text of a plan, for example from `--set-file plan=plan.yaml`. It never replaces a plan that somebody has published in another way.
+# Empty: a cluster without a plan gets the first plan of `holdfast up`. false: the chart publishes none.
+plan: ""
+
+# Tries the new values before an installation or upgrade changes anything. See "Checks before a change" in docs/operate/kubernetes.md.
+preflight: true
+
+# The jobs for `plan` and `preflight`. Their pods are like those of the nodes or gateways, except for these values.
+jobs:
+  # Empty: each container requests 10m and 32Mi, with the limits 500m and 256Mi.
+  resources: {}
+  podLabels: {}
+  podAnnotations: {}
+
 # Nodes. Three or five; each pod has its own address and volume.
-# To add two later: raise `replicas`, then run `holdfast member add` for each.
+# To change their number, follow "Five nodes" or "Back to three nodes" in docs/operate/kubernetes.md.
 nodes:
   replicas: 3
-  # Pod 0 runs node 1, pod 1 node 2, and so on. If a pod has lost its volume, its node needs a new id, such as {"1": 4} for pod 1. Add
-  # the certificate of node 4 to the secret, and upgrade the release. If the pod has started with its old id meanwhile, delete it and
-  # its claim. Then run `holdfast member replace 2 --with 4 --peer …`.
+  # Pod 0 runs node 1, pod 1 node 2, and so on. A pod with a new volume needs an id that the cluster has never had. Add 100 to its last
+  # id, such as {"1": 102} for pod 1. See "A lost volume" in docs/operate/kubernetes.md.
   ids: {}
   # To change the size later, follow "Grow a volume" in docs/operate/kubernetes.md.
   storage: { size: 20Gi, class: "" }
@@ -23,7 +38,7 @@ nodes:
   updateStrategy: RollingUpdate
   resources:
     requests: { cpu: 500m, memory: 1Gi }
-  # Further keys of docs/reference/configuration.md, as TOML.
+  # Further keys of docs/reference/configuration.md, as TOML. Write keys of `tls` and `access` with a dot, as in tls.mode = "optional".
   config: ""
   # Further variables and volumes, as `env`, `envFrom`, `volumes` and `volumeMounts` in a pod's spec.
   extraEnv: []
@@ -66,8 +81,15 @@ gateway:
   # Chart 0.2.0 ran the gateways as a Deployment. auto: it serves on until an upgrade finds the StatefulSet ready. Tools that only render
   # the chart, such as Argo CD, cannot see that: set true for the upgrade from 0.2.0, and false when the new pods are ready.
   keepDeployment: auto
+  # OrderedReady: Kubernetes stops a gateway only while all others are ready. Parallel: overlapping updates can stop them all.
+  # auto: an existing StatefulSet keeps its policy, and a new one gets OrderedReady. Tools that only render the chart get Parallel.
+  podManagementPolicy: auto
+  # true: a gateway that loses the ledger stays in the Service, so callers get a 503 with the reason. false: it leaves the Service unless
+  # it can still admit requests. That helps if only one gateway is cut off, but without a quorum callers get "connection refused".
+  readyDuringOutage: true
   # Keys of docs/reference/gateway-configuration.md, as TOML. The chart sets listen, name, endpoints and data_dir. The pods' grace period follows
-  # requests.not_ready_ms and requests.drain_ms, so set them here and not in the secret.
+  # requests.not_ready_ms and requests.drain_ms, so set them here and not in the secret. `helm install` gives some keys other defaults,
+  # such as access.mode = "closed": see "Gateway settings" in docs/operate/kubernetes.md.
   config: |
     requests.drain_ms = 300_000
 
@@ -75,6 +97,7 @@ gateway:
     name = "openai"
     url = "https://api.openai.com/v1"
     api_key_env = "OPENAI_API_KEY"
+    finish_abandoned_streams = true
   # A secret whose keys become variables, such as OPENAI_API_KEY.
   secret: holdfast-providers
   # The pods' service account, for an upstream with `identity`. See "Cloud identities" in docs/operate/kubernetes.md.

@@ -1,4 +1,5 @@
-"""As much of the API of Kubernetes as Helm needs, on loopback. It counts ready gateways, keeps the nodes' pods, and runs none."""
+"""As much of the API of Kubernetes as Helm needs, on loopback. It counts ready gateways, keeps the nodes' pods, and runs none.
+Every job succeeds at once."""
 
 import http.server
 import json
@@ -9,6 +10,7 @@ import yaml
 
 KINDS = {
     "v1": {"configmaps": "ConfigMap", "pods": "Pod", "services": "Service"},
+    "batch/v1": {"jobs": "Job"},
     "apps/v1": {"deployments": "Deployment", "statefulsets": "StatefulSet"},
     "policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},
 }
@@ -17,7 +19,8 @@ FIXED = {"Deployment": ["selector"], "StatefulSet": ["selector", "serviceName", 
 # Kubernetes stores a size in its canonical form.
 REWRITTEN = {"20480Mi": "20Gi", "1.5Gi": "1536Mi"}
 NODES = ("StatefulSet", "holdfast")
-OBJECT = re.compile(r"/apis?/(.*)/namespaces/default/(\w+)/([\w.-]+)")
+LIST = re.compile(r"/apis?/(.*)/namespaces/default/(\w+)")
+OBJECT = re.compile(LIST.pattern + r"/([\w.-]+)")
 
 
 def prefix(version):
@@ -44,13 +47,15 @@ def discovery():
     return said
 
 
-class Cluster(http.server.HTTPServer):
+class Cluster(http.server.ThreadingHTTPServer):
     """New pods become ready only with `settle`. `serving_min` is the lowest number of ready gateways behind their service.
-    `stopped` lists the ready nodes that were stopped while another was down."""
+    `stopped` lists the ready nodes that were stopped while another was down. `jobs` lists all jobs that were created."""
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.objects, self.serving_min, self.stopped = {}, 0, []
+        self.jobs = []
+        self.lock = threading.Lock()
         self.kubeconfig = json.dumps({
             "clusters": [{"name": "test", "cluster": {"server": f"http://127.0.0.1:{self.server_port}"}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "namespace": "default"}}],
@@ -116,6 +121,12 @@ class Cluster(http.server.HTTPServer):
         """Stores an object, unless it changes a fixed field. An update of pods stops as many as it may, and waits."""
         kind, old = key[0], self.objects.get(key)
         new["status"] = dict(old["status"]) if old else {}
+        if kind == "Job":
+            if old and old["spec"] != new["spec"]:
+                return False
+            if not old:
+                self.jobs.append(key[1])
+            new["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
         for claim in new.get("spec", {}).get("volumeClaimTemplates", []):
             requests = claim["spec"]["resources"]["requests"]
             requests["storage"] = REWRITTEN.get(requests["storage"], requests["storage"])
@@ -139,11 +150,21 @@ class Handler(http.server.BaseHTTPRequestHandler):
             key = KINDS[named[1]][named[2]], named[3]
             if self.command == "DELETE":
                 found = cluster.objects.pop(key, None)
-            elif self.command == "GET" or cluster.apply(key, yaml.safe_load(body)):
+            elif self.command == "GET" or cluster.apply(key, yaml.load(body, yaml.CSafeLoader)):
                 found = cluster.objects.get(key)
             else:
                 status = 422
             cluster.serving_min = min(cluster.serving_min, cluster.serving("holdfast-gateway"))
+        elif (listed := LIST.fullmatch(path)) and "sendInitialEvents" not in self.path:
+            if "watch=true" in self.path:
+                # Helm needs no events, since the list has shown it that the job is complete.
+                self.send_response(200)
+                self.send_header("Content-Type", "application/json")
+                self.end_headers()
+                return
+            kind = KINDS[listed[1]][listed[2]]
+            items = [document for key, document in cluster.objects.items() if key[0] == kind]
+            found = {"apiVersion": listed[1], "kind": f"{kind}List", "metadata": {"resourceVersion": "1"}, "items": items}
         reason = "NotFound" if status == 404 else "Invalid"
         failure = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": status, "reason": reason, "message": f"{reason}: {path}"}
         self.send_response(200 if found else status)
@@ -151,7 +172,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(json.dumps(found or failure).encode())
 
-    do_GET = do_PATCH = do_DELETE = answer
+    def do_GET(self):
+        # Helm opens connections that it never uses, so each has a thread. Requests still take turns.
+        with self.server.lock:
+            self.answer()
+
+    do_PATCH = do_DELETE = do_GET
 
     def log_message(self, *_):
         pass

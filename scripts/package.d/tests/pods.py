@@ -1,10 +1,8 @@
-"""Plays a release of the Helm chart with processes, and the commands of `helm` and `kubectl` that the manual uses."""
+"""Plays a release of the Helm chart with processes. scripts/platforms runs it on a real Kubernetes."""
 
 import os
 import pathlib
 import re
-import shlex
-import shutil
 
 import helm_python
 import yaml
@@ -19,8 +17,8 @@ ADDRESSES = {"holdfast-0": "127.0.1.1", "holdfast-1": "127.0.1.2", "holdfast-2":
 def render(values):
     """The chart's objects by kind and name."""
     with helm_python.Chart.load(CHART) as chart:
-        files = chart.render(values, name="holdfast", namespace="default")
-    documents = [document for name, text in files.items() if name.endswith(".yaml") for document in yaml.safe_load_all(text)]
+        files = chart.render(values, name="holdfast", namespace="default", is_install=True)
+    documents = [document for name, text in files.items() if name.endswith(".yaml") for document in yaml.load_all(text, yaml.CSafeLoader)]
     return {(document["kind"], document["metadata"]["name"]): document for document in documents if document}
 
 
@@ -49,7 +47,7 @@ class Release:
 
     def __init__(self, place, image, folder, variables):
         self.place, self.image, self.folder, self.variables = place, image, folder, variables
-        self.values, self.objects, self.secrets, self.pods, self.started = {}, {}, {}, {}, 0
+        self.objects, self.secrets, self.pods, self.started = {}, {}, {}, 0
         (image / "etc/hosts").write_text("".join(f"127.0.1.{pod + 1} {NODE.format(pod)}\n" for pod in range(3)) + "127.0.0.1 localhost\n")
         for path in ("etc/holdfast/config", "etc/holdfast/tls", "var/backups/holdfast"):
             (image / path).mkdir(parents=True, exist_ok=True)
@@ -57,58 +55,14 @@ class Release:
     def claim(self, name):
         return self.place / f"claim-{name}"
 
-    def follow(self, line):
-        """Does what a command of the manual does."""
-        match shlex.split(line):
-            case ["helm", "install" | "upgrade", "holdfast", chart, "-f", "values.yaml", *flags] if chart == CHART:
-                self.upgrade(self.rendered(flags))
-            case ["helm", "template", "holdfast", _, "-f", "values.yaml", "--set", value, "-s", _, "|", "kubectl", "apply", "-f", "-"]:
-                ((name, job),) = ((name, job) for (kind, name), job in self.rendered(["--set", value]).items() if kind == "Job")
-                self.start(name, job)
-            case ["kubectl", "create", "secret", "generic", name, "--from-file=key"]:
-                self.secrets[name] = {"key": (self.folder / "key").read_text()}
-            case ["kubectl", "exec", pod, "--", "holdfast", *words, ">", file]:
-                (self.folder / file).write_text(self.pods[pod].ask(*words))
-            case ["kubectl", "exec", pod, "--", "holdfast", *words]:
-                self.pods[pod].ask(*words)
-            case ["kubectl", "wait", name, "--for=condition=ready", _]:
-                self.pods[name.removeprefix("pod/")].wait_for_probe("readinessProbe")
-            case ["kubectl", "wait", name, "--for=condition=complete", _]:
-                assert self.pods[name.removeprefix("job/")].process.wait(120) == 0
-            case ["kubectl", "logs", name]:
-                assert self.pods[name.removeprefix("job/")].log.read_text()
-            case ["kubectl", "delete", "job", name]:
-                del self.pods[name]
-            case ["kubectl", "delete", "statefulset", name, *_]:
-                for pod in self.names(name):
-                    self.pods.pop(pod).stop()
-            case ["kubectl", "delete", "pvc", *names, "--ignore-not-found"]:
-                for name in names:
-                    shutil.rmtree(self.claim(name), ignore_errors=True)
-            case ["kubectl", "rollout", "restart", "statefulset", name]:
-                for pod in self.names(name):
-                    self.restart(pod)
-            case _:
-                raise AssertionError(f"cannot play: {line}")
-
-    def rendered(self, flags):
-        return render(with_flags(self.values, flags))
-
-    def names(self, owner):
-        """The pods of a StatefulSet, the last first."""
-        return sorted((name for name in self.pods if name.rpartition("-")[0] == owner), reverse=True)
-
-    def upgrade(self, objects):
-        """Starts missing pods all at once, and replaces changed ones in turn."""
-        self.objects = objects
-        for (kind, owner), document in sorted(objects.items()):
-            if kind != "StatefulSet":
-                continue
-            for name in reversed([f"{owner}-{number}" for number in range(document["spec"]["replicas"])]):
-                if name not in self.pods:
-                    self.start(name, document)
-                elif self.pods[name].template != document["spec"]["template"]:
-                    self.restart(name)
+    def run_job(self, job):
+        """Runs each container as a pod of its own."""
+        template = job["spec"]["template"]
+        for container in template["spec"]["containers"]:
+            alone = merged(job, {"spec": {"template": {"spec": {"containers": [container]}}}})
+            name = job["metadata"]["name"]
+            assert self.start(name, alone).process.wait(120) == 0, f"{container['name']} of {name}"
+            del self.pods[name]
 
     def start(self, name, owner=None):
         """A new pod. It shares only its claims with the earlier one of this name."""
@@ -116,9 +70,11 @@ class Release:
         self.pods[name] = Pod(self, owner or self.objects["StatefulSet", name.rpartition("-")[0]], name)
         return self.pods[name]
 
-    def restart(self, name):
-        self.pods[name].stop()
-        self.start(name).wait_for_probe("readinessProbe")
+    def resolve(self, variable, pod):
+        """The value of an entry in a container's `env`."""
+        if source := variable.get("valueFrom", {}).get("configMapKeyRef"):
+            return self.objects["ConfigMap", source["name"]]["data"][source["key"]]
+        return variable.get("value", pod)
 
     def volume(self, volume, folder, group):
         """The folder of a volume. Only a claim has anything from an earlier pod."""
@@ -164,11 +120,8 @@ class Pod:
                 mount("-o", "remount,bind,ro", f"{root}{mounted['mountPath']}")
         self.place = Place(root, security["runAsUser"], "/var/lib/holdfast", release.variables)
         self.variables = PATIENT | {"HOLDFAST_LOG_LEVEL": "info"}
-        self.variables |= {variable["name"]: variable.get("value", name) for variable in self.container.get("env", [])}
+        self.variables |= {variable["name"]: release.resolve(variable, name) for variable in self.container.get("env", [])}
         self.ports = {port["name"]: port["containerPort"] for port in self.container.get("ports", [])}
-        for container in self.spec.get("initContainers", []):
-            assert all(container[key] == self.container[key] for key in ("env", "volumeMounts", "securityContext"))
-            assert self.run(container).wait(120) == 0, f"{container['name']} of {name}"
         if "peer" in self.ports:
             listen = [word for key, port in self.ports.items() for word in ("--set", f"{key}.listen={self.address}:{port}")]
         else:

@@ -1,28 +1,29 @@
-"""Checks the Helm chart against the schemas of Kubernetes, and plays docs/operate/kubernetes.md: pods become processes that start,
-restart, lose their volumes and stop as Kubernetes would have it."""
+"""Checks the Helm chart against the schemas of Kubernetes, and runs one installation with processes in place of pods.
+The procedures of docs/operate/kubernetes.md run on a real cluster, in scripts/platforms."""
 
+import functools
 import http.client
 import json
 import pathlib
 import re
-import shutil
 import signal
 import socket
 import ssl
 import subprocess
+import tomllib
 
 import helm_python
 import kubernetes_validate
 import test_upgrade
 import yaml
 from place import answers, scratch, wait_for
-from pods import CHART, NODE, PROGRAM, Release, merged, render, section
+from pods import ADDRESSES, CHART, PROGRAM, Release, merged, render, section
 from test_image import unpack, variables
 
 EARLIEST = "1.25"
 GATEWAY = "holdfast-gateway-0"
 STAND_IN = "http://127.0.0.1:9000"
-CONFIG = f'requests.not_ready_ms = 100\naccess.mode = "closed"\n[upstream]\nurl = "{STAND_IN}"\n'
+CONFIG = f'requests.not_ready_ms = 100\n[upstream]\nurl = "{STAND_IN}"\n'
 PLAN = """schema: admissionBudget.v1
 routes: [{ name: all, match: { route: "*" } }]
 limits: { tokens-month: { scope: tenant, unit: tokens, period: { limit: 1_000_000, every: month } } }
@@ -41,6 +42,8 @@ def run(made):
     assert chart["version"] == chart["appVersion"] == released, f"Chart.yaml must have the version {released}"
     check_values()
     check_extras()
+    check_refusals()
+    check_defaults()
     check_identities()
     test_upgrade.run()
     with scratch() as place:
@@ -52,12 +55,19 @@ def run(made):
             raise
 
 
+@functools.cache
+def validate(text):
+    """Most objects are the same for many values."""
+    for version in (EARLIEST, kubernetes_validate.latest_version()):
+        kubernetes_validate.validate(json.loads(text), version, strict=True)
+
+
 def checked(values):
     objects = render(values)
     for (kind, _), document in objects.items():
         # Kubernetes has no schema for the resources of the Prometheus Operator.
-        for version in (EARLIEST, kubernetes_validate.latest_version()) if kind != "PodMonitor" else ():
-            kubernetes_validate.validate(document, version, strict=True)
+        if kind != "PodMonitor":
+            validate(json.dumps(document))
     return objects
 
 
@@ -108,7 +118,22 @@ def check_extras():
                 assert after[field] == before.get(field, []) + extras[key][value], (owner, field)
     checked(merged(section("Further variables and volumes")[0], {"nodes": {"updateStrategy": "OnDelete"}}))
 
+
+def check_refusals():
     for values, words in (
+        ({"nodes": {"replicas": 5, "ids": {"1": 4}}}, "pods 1 and 3 would both have the node id 4"),
+        *(({"nodes": {"ids": ids}}, "an id from 1") for ids in ({"1": 0}, {"1": -4}, {"1": 4.5}, {"1": "x"}, {"holdfast-1": 4})),
+        ({"nodes": {"replicas": "three"}}, "whole number"),
+        ({"cluster": ""}, "1 to 64 bytes"),
+        ({"nodes": {"config": '"node_id" = 7'}}, "must not set node_id"),
+        ({"nodes": {"config": "[[members]]\nid = 7"}}, "must not set members"),
+        ({"nodes": {"config": 'access . mode = "open"'}}, "must not set access.mode"),
+        ({"nodes": {"config": '[tls] # ours\r\nmode = "optional"'}}, "Write `tls.KEY = VALUE`"),
+        ({"nodes": {"config": 'tls = { mode = "optional" }'}}, "Write `tls.KEY = VALUE`"),
+        ({"plan": {"schema": "admissionBudget.v1"}}, "must be a text"),
+        ({"plan": PLAN, "image": {"tag": "0.7.0"}}, "0.8.0 or later"),
+        ({"preflight": "no"}, "true or false"),
+        ({"gateway": {"podManagementPolicy": "Ordered"}}, "auto, OrderedReady or Parallel"),
         ({"gateway": {"extraVolumes": [{"name": "data", "emptyDir": {}}]}}, "uses the name data"),
         ({"nodes": {"updateStrategy": "Recreate"}}, "RollingUpdate or OnDelete"),
         ({"gateway": {"serviceAccount": {"name": "ours", "annotations": {"a": "b"}}}}, "need create: true"),
@@ -122,6 +147,47 @@ def check_extras():
             assert words in str(error), error
         else:
             raise AssertionError(f"{values} are accepted")
+
+
+def read_variables(values, owner):
+    (container,) = render(values)[owner]["spec"]["template"]["spec"]["containers"]
+    return [variable["name"] for variable in container["env"]]
+
+
+def check_defaults():
+    """The chart's settings give way to the user's, and an earlier image gets nothing that it does not know."""
+    nodes = {"replicas": 5, "ids": {"0": 10_000_000}, "config": '# node_id = 7\ntls.mode = "optional"\n[raft]\nheartbeat_ms = 50'}
+    files = render(merged(section("A lost volume")[0], {"nodes": nodes}))["ConfigMap", "holdfast-nodes"]["data"]
+    config = tomllib.loads(files["holdfast-0.toml"])
+    assert config["tls"]["mode"] == "optional" and [member["id"] for member in config["members"]] == [10_000_000, 102, 3, 4, 5]
+
+    mode = "HOLDFAST_GATEWAY_ACCESS_MODE"
+    for gateway, count in (
+        ({"config": '# access.mode = "open"\n[tls]\nmode = "optional"'}, 1),
+        ({"config": 'access.mode = "open"'}, 0),
+        ({"config": '[access]\nmode = "open"'}, 0),
+        ({"config": 'access = { lower_case_users = true, mode = "open" }'}, 0),
+        ({"extraEnv": [{"name": mode, "value": "open"}]}, 1),
+    ):
+        assert read_variables({"gateway": gateway}, test_upgrade.STATEFUL_SET).count(mode) == count, gateway
+
+    for image, is_recent in (({"tag": "v0.7.0-ours"}, False), ({"tag": "ours", "version": "0.7.0"}, False), ({"tag": "0.10.1"}, True)):
+        values = {"image": image, "preflight": False}
+        assert mode in read_variables(values, test_upgrade.STATEFUL_SET)
+        assert ("HOLDFAST_GATEWAY_TLS_MODE" in read_variables(values, test_upgrade.STATEFUL_SET)) == is_recent
+        assert ("HOLDFAST_ACCESS_WATCHED_CERT" in read_variables(values, test_upgrade.NODES)) == is_recent
+        assert any(kind == "Job" for kind, _ in render(values)) == is_recent
+    assert not any(kind == "Job" for kind, _ in render({"plan": False, "preflight": False}))
+
+
+def install_defaults():
+    """The gateway settings that only `helm install` creates. They must fit the first plan."""
+    with test_upgrade.helm_and_cluster() as (helm, cluster):
+        helm.install(CHART, "holdfast", {"preflight": False}, wait="hookOnly")
+        defaults = cluster.objects[test_upgrade.DEFAULTS]
+    guesses = set(re.findall(r"claude-[a-z]+-\*", pathlib.Path("cli/plans/up.yaml").read_text()))
+    assert set(defaults["data"]["requests.guessed_prices"].split(",")) == guesses
+    return {test_upgrade.DEFAULTS: defaults}
 
 
 def check_identities():
@@ -152,50 +218,31 @@ def check_identities():
     assert render(values)[test_upgrade.STATEFUL_SET]["spec"]["template"] != template, "another identity needs new pods"
 
 
-def follow(release, title, played=lambda _: True):
-    values, commands = section(title)
-    release.values = merged(release.values, values)
-    for command in filter(played, commands):
-        release.follow(command)
-
-
 def play(made, place):
     """Three nodes and a gateway, each with the image's files, on addresses of their own."""
     image, settings = unpack(made, place / "image")
     (place / "certificates").mkdir()
     release = Release(place, image, place / "certificates", variables(settings))
     release.secrets["holdfast-certificates"] = certificates(release.folder, image)
-    release.values = {"gateway": {"replicas": 1, "config": CONFIG}}
-    follow(release, "Install", lambda command: command.startswith("helm "))
+    values = section("Install")[0] | section("Metrics")[0] | {"plan": PLAN, "gateway": {"replicas": 1, "config": CONFIG}}
+    release.objects = checked(values) | install_defaults()
     pods = release.pods
-    for name in release.names("holdfast"):
-        pods[name].wait_for_probe("readinessProbe")
-    pods["holdfast-0"].ask("plan", "apply", "-", text=PLAN)
+    for name in ADDRESSES:
+        release.start(name)
+    for (kind, _), document in release.objects.items():
+        if kind == "Job":
+            release.run_job(document)
+    for pod in pods.values():
+        pod.wait_for_probe("readinessProbe")
     key = pods["holdfast-0"].ask("key", "create", "app", "--tenant", "acme").strip()
     stand_in = pods[GATEWAY].place.start([PROGRAM, "stand-in"], stderr=subprocess.DEVNULL)
     wait_for(lambda: answers(f"{STAND_IN}/v1/models"), "the stand-in listens")
-    pods[GATEWAY].wait_for_probe("readinessProbe")
 
     update_the_gateway(release, key, stand_in)
-    follow(release, "Metrics")
+    release.secrets["holdfast-metrics"] = {"key": pods["holdfast-0"].ask("key", "create", "prometheus", "--observer")}
     scrape(release)
     wait_for(lambda: any(release.claim("holdfast-backups").glob("*.backup")), "a backup by itself", 180)
 
-    # Two volumes are lost, and the third gives a new cluster with the same keys and balances.
-    before = used(release)
-    for name in ("holdfast-0", "holdfast-1"):
-        pods.pop(name).stop()
-        shutil.rmtree(release.claim(f"data-{name}"))
-    follow(release, "The last survivor")
-    follow(release, "Restore")
-    assert used(release) == before > 0
-    # A restored cluster refuses new ids for its first seconds.
-    hello = wait_for(lambda: post(pods[GATEWAY], key, {"input": "Hello"}, b"limiter_unavailable"), "new ids are accepted")
-    assert hello["usage"]["output_tokens"] == 20
-    said = "".join(log.read_text() for log in place.glob("*.log"))
-    assert "handing leadership over" in said, "the last update has restarted the leader, which hands over first"
-
-    lose_a_volume(release)
     stand_in.terminate()
     stand_in.wait(10)
     for name in sorted(pods, reverse=True):
@@ -205,21 +252,17 @@ def play(made, place):
 def certificates(folder, image):
     """The files of the secret that the page makes."""
     commands = [command for command in section("Install")[1] if "holdfast cert " in command]
-    commands.append(commands[1].replace("0 1 2", "3").replace("holdfast-$n.", "holdfast-1."))  # for the replaced node
     script = f'holdfast() {{ {image}{PROGRAM} "$@"; }}\n' + "\n".join(commands)
     subprocess.run(["bash", "-ec", script], check=True, cwd=folder, stdout=subprocess.DEVNULL)
     return {file.name: file.read_text() for file in folder.iterdir() if file.name not in ("ca.key", "issued.pem")}
 
 
-def post(gateway, key, body, too_early=None):
-    """The answer, or None if it is a refusal with the text `too_early`."""
+def post(gateway, key, body):
     connection = http.client.HTTPConnection(gateway.address, 8080, timeout=120)
     body = json.dumps({"model": "large", "max_output_tokens": 20} | body)
     connection.request("POST", "/v1/responses", body, {"Authorization": f"Bearer {key}"})
     answer = connection.getresponse()
     text = answer.read()
-    if too_early and answer.status == 503 and too_early in text:
-        return None
     assert answer.status == 200, text
     return json.loads(text)
 
@@ -262,17 +305,5 @@ def scrape(release):
                 connection.sock = context.wrap_socket(connection.sock, server_hostname=host)
             connection.request("GET", "/metrics", headers=headers)
             answer = connection.getresponse()
-            assert answer.status == status and (status != 200 or b"holdfast_" in answer.read()), (name, answer.status)
-
-
-def lose_a_volume(release):
-    """A node without its data is refused under its old id, and replaced under a new one, as values.yaml says."""
-    release.pods["holdfast-1"].stop()
-    shutil.rmtree(release.claim("data-holdfast-1"))
-    assert release.start("holdfast-1").process.wait(60) != 0
-    shutil.rmtree(release.claim("data-holdfast-1"))
-    release.objects = render(merged(release.values, {"nodes": {"ids": {"1": 4}}}))
-    again = release.start("holdfast-1")
-    again.wait_for_probe("startupProbe")
-    release.pods["holdfast-0"].ask("member", "replace", "2", "--with", "4", "--peer", f"{NODE.format(1)}:7421")
-    again.wait_for_probe("readinessProbe")
+            expected = b"holdfast_gateway_" if name == GATEWAY else b'holdfast_certificate_expires_seconds{certificate="admin"}'
+            assert answer.status == status and (status != 200 or expected in answer.read()), (name, answer.status)

@@ -15,6 +15,7 @@ from pods import CHART, merged, render, section, with_flags
 
 GATEWAY = "holdfast-gateway"
 DEPLOYMENT, STATEFUL_SET = ("Deployment", GATEWAY), ("StatefulSet", GATEWAY)
+DEFAULTS = ("ConfigMap", "holdfast-gateway-defaults")
 
 
 def released_charts(folder):
@@ -42,7 +43,7 @@ def run():
                     upgrade(f"from {version} with {options}", cluster, helm, chart, options)
             with helm_and_cluster() as (helm, cluster):
                 repair_a_node(Installed(helm, cluster, chart))
-    for test in (upgrade_with_nodes_down, grow_volumes):
+    for test in (upgrade_with_nodes_down, grow_volumes, keep_running_nodes_as_they_are, keep_gateway_defaults, change_the_plan):
         with helm_and_cluster() as (helm, cluster):
             test(Installed(helm, cluster, CHART))
     # Without a cluster to ask, the value decides.
@@ -51,7 +52,7 @@ def run():
 
 
 def upgrade(what, cluster, helm, chart, options):
-    values = {"gateway": {"replicas": 3}}
+    values = {"gateway": {"replicas": 3}, "preflight": False}
 
     def step():
         cluster.serving_min = cluster.serving(GATEWAY)
@@ -73,6 +74,7 @@ def upgrade(what, cluster, helm, chart, options):
     cluster.settle()
     step()
     assert DEPLOYMENT not in cluster.objects and cluster.serving(GATEWAY) == 3, what
+    assert DEFAULTS not in cluster.objects, f"{what}: open gateways stay open"
 
 
 class Installed:
@@ -126,6 +128,7 @@ class Installed:
 
 
 def repair_a_node(release):
+    release.values = {"preflight": False}
     release.cluster.set_ready(False, "holdfast-0")
     release.refuses({}, "holdfast-0 is not ready", '"Update while a node is down"')
     release.follow("Update while a node is down")
@@ -137,7 +140,7 @@ def upgrade_with_nodes_down(release):
     cluster.set_ready(False, "holdfast-1")
     release.refuses({"image": {"tag": "next"}}, "stop holdfast-2 while holdfast-1 is not ready")
     # The replacement of a lost volume restarts no node, nor does a change of the gateways.
-    release.upgrade({"nodes": {"ids": {"1": 4}}, "gateway": {"replicas": 3}})
+    release.upgrade({"nodes": {"ids": {"1": 102}}, "gateway": {"replicas": 3}})
     # An update that waits is checked when it goes on.
     release.upgrade({"image": {"tag": "next"}, "nodes": {"updateStrategy": "OnDelete"}})
     release.refuses({"image": {"tag": "next"}}, "holdfast-1 is not ready")
@@ -163,6 +166,33 @@ def upgrade_with_nodes_down(release):
     cluster.set_ready(True, "holdfast-0")
     cluster.objects["Pod", "holdfast-0"]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     release.refuses({"image": {"tag": "next"}}, "holdfast-0 is not ready")
+
+
+def keep_running_nodes_as_they_are(release):
+    release.refuses({"nodes": {"replicas": 1}}, "holdfast-1, which is still a member")
+    release.refuses({"nodes": {"ids": {"1": 102}}}, "holdfast-1 runs with node_id = 2")
+    release.refuses({"cluster": "another"}, "Correct the value cluster")
+    release.refuses({"tls": {"secret": ""}}, "turn TLS on or off")
+
+
+def keep_gateway_defaults(release):
+    objects = release.cluster.objects
+    release.upgrade({})
+    assert objects[DEFAULTS]["data"]["access.mode"] == "closed"
+    assert objects[STATEFUL_SET]["spec"]["podManagementPolicy"] == "OrderedReady"
+    release.refuses({"gateway": {"podManagementPolicy": "Parallel"}}, "--cascade=orphan")
+    # A tool that only renders the chart neither closes nor opens gateways.
+    rendered = render({})
+    assert DEFAULTS not in rendered and rendered[STATEFUL_SET]["spec"]["template"] == objects[STATEFUL_SET]["spec"]["template"]
+    assert rendered[STATEFUL_SET]["spec"]["podManagementPolicy"] == "Parallel"
+
+
+def change_the_plan(release):
+    """Only a changed plan must be published for an upgrade to pass."""
+    for values, is_strict in (({"plan": "a"}, True), ({"plan": "a", "image": {"tag": "next"}}, False), ({}, False)):
+        release.cluster.jobs.clear()
+        release.upgrade(values)
+        assert ("holdfast-change-plan" in release.cluster.jobs) == is_strict, values
 
 
 def grow_volumes(release):

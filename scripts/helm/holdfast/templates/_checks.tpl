@@ -14,12 +14,8 @@ OrderedReady would wait for all pods, but could never start the first one, which
 {{- range $number := until (int (max $replicas (dig "spec" "replicas" 0 $live))) }}
   {{- $podName := printf "%s-%d" $name $number }}
   {{- $pod := lookup "v1" "Pod" $namespace $podName }}
-  {{- $ready := false }}
-  {{- range dig "status" "conditions" list $pod }}
-    {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}{{ $ready = true }}{{ end }}
-  {{- end }}
   {{- $stays := lt $number $replicas }}
-  {{- if not $ready }}
+  {{- if not (include "holdfast.is-ready" $pod) }}
     {{- if $stays }}{{ $down = append $down $podName }}{{ end }}
   {{- else if $down }}
     {{- $danger := printf "this upgrade would stop %s while %s is not ready, and the cluster could lose its quorum. Nothing was changed." $podName (join " and " $down) }}
@@ -30,6 +26,45 @@ OrderedReady would wait for all pods, but could never start the first one, which
     {{- if and $.rolls (or (not $live) (ne (dig "metadata" "annotations" "holdfast/template" "" $pod) $.digest)) }}
       {{- fail (printf "%s Repair the node first. If this upgrade is the repair, follow \"Update while a node is down\" in docs/operate/kubernetes.md, which uses nodes.updateStrategy=OnDelete." $danger) }}
     {{- end }}
+  {{- else if and (not $stays) (include "holdfast.has-preflight" $.root) }}
+    {{- fail (printf "this upgrade would stop %s, which is still a member. Nothing was changed. Run `holdfast member remove` before you lower nodes.replicas." $podName) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Fails if a ready node would get a file that is valid, but does not fit its volume or its peers. */}}
+{{- define "holdfast.check-identities" -}}
+{{- $files := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-nodes" (include "holdfast.name" .)) }}
+{{- range $file, $new := include "holdfast.node-files" . | fromYaml }}
+  {{- $podName := trimSuffix ".toml" $file }}
+  {{- $old := dig "data" $file "" $files }}
+  {{- if and $old (include "holdfast.is-ready" (lookup "v1" "Pod" $.Release.Namespace $podName)) }}
+    {{- range $key, $value := dict "cluster_id" "cluster" "node_id" "nodes.ids" }}
+      {{- $line := printf "(?m)^%s = .*" $key }}
+      {{- if ne (regexFind $line $old) (regexFind $line $new) }}
+        {{- fail (printf "%s runs with %s, and could not restart with %s. Nothing was changed. Correct the value %s." $podName (regexFind $line $old) (regexFind $line $new) $value) }}
+      {{- end }}
+    {{- end }}
+    {{- $ca := "/etc/holdfast/tls/ca.pem" }}
+    {{- if and (ne (contains $ca $old) (contains $ca $new)) (not (regexMatch `(?m)^\s*tls\.mode\s*=\s*.optional` (ternary $old $new (contains $ca $old)))) }}
+      {{- fail "tls.secret would turn TLS on or off, so a restarted node could not reach the others. Nothing was changed. See \"A running cluster\" in docs/operate/tls.md." }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* For the policy Parallel: fails if the only ready gateway would stop while one below it is down: (dict "root" . "digest" OF_THE_TEMPLATE). */}}
+{{- define "holdfast.check-gateways" -}}
+{{- $name := printf "%s-gateway" (include "holdfast.name" .root) }}
+{{- $ready := list }}
+{{- range until (lookup "apps/v1" "StatefulSet" .root.Release.Namespace $name | dig "spec" "replicas" 0 | int) }}
+  {{- $pod := lookup "v1" "Pod" $.root.Release.Namespace (printf "%s-%d" $name .) }}
+  {{- if include "holdfast.is-ready" $pod }}{{ $ready = append $ready $pod }}{{ end }}
+{{- end }}
+{{- if and (eq (len $ready) 1) (include "holdfast.has-preflight" .root) }}
+  {{- $only := (first $ready).metadata }}
+  {{- if and (ne $only.name (printf "%s-0" $name)) (ne (dig "annotations" "holdfast/template" "" $only) .digest) }}
+    {{- fail (printf "this upgrade would stop %s, the only ready gateway. Nothing was changed. Wait for the others, or follow \"Installations from before 0.8.0\" in docs/operate/kubernetes.md." $only.name) }}
   {{- end }}
 {{- end }}
 {{- end }}

@@ -20,7 +20,7 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 
 {{/* The id of the node in a pod. */}}
 {{- define "holdfast.id" -}}
-{{ index .root.Values.nodes.ids (toString .pod) | default (add .pod 1) }}
+{{ get (.root.Values.nodes.ids | default dict) (toString .pod) | default (add .pod 1) | int64 }}
 {{- end }}
 
 {{/* Client addresses of the first nodes, which know the others. So pods do not restart if there are more. */}}

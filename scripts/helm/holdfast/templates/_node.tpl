@@ -29,6 +29,11 @@ spec:
         {{- if .Values.tls.secret }}
         - { name: HOLDFAST_CACERT, value: /etc/holdfast/tls/ca.pem }
         - { name: HOLDFAST_CERT, value: /etc/holdfast/tls/admin-kubectl.pem }
+        {{- $keys := include "holdfast.toml-keys" .Values.nodes.config | splitList " " }}
+        {{- if and (include "holdfast.is-0.8-or-later" .) (not (has "access.watched_cert" $keys)) }}
+        # Not in the file, which a pod with an earlier image may still read.
+        - { name: HOLDFAST_ACCESS_WATCHED_CERT, value: /etc/holdfast/tls/admin-kubectl.pem }
+        {{- end }}
         {{- end }}
         {{- if $backups.volume }}
         - { name: HOLDFAST_BACKUP_DIR, value: /var/backups/holdfast }

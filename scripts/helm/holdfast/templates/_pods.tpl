@@ -45,17 +45,6 @@ topologySpreadConstraints:
 {{- end }}
 {{- end }}
 
-{{/* Fails if a part of gateway.serviceAccount, the argument, would be ignored or misread. */}}
-{{- define "holdfast.check-account" -}}
-{{- if or (not (kindIs "map" .)) (omit . "create" "name" "annotations") }}
-{{- fail "gateway.serviceAccount takes only the keys create, name and annotations" }}
-{{- else if not (kindIs "bool" (.create | default false)) }}
-{{- fail "gateway.serviceAccount.create must be true or false" }}
-{{- else if and .annotations (not .create) }}
-{{- fail "gateway.serviceAccount.annotations need create: true. Annotate an existing account with kubectl." }}
-{{- end }}
-{{- end }}
-
 {{- define "holdfast.container-security" -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
@@ -73,26 +62,10 @@ capabilities: { drop: [ALL] }
     resources: { requests: { storage: {{ .size }} } }
 {{- end }}
 
-{{/* A key of gateway.config that holds a time in ms: (dict "root" . "key" NAME "default" MS). */}}
-{{- define "holdfast.gateway-ms" -}}
-{{- $line := regexFind (printf `(?m)^[^#\n]*\b%s["']?\s*=\s*\+?[0-9_]+` .key) .root.Values.gateway.config }}
-{{- regexFind "[0-9_]+$" $line | replace "_" "" | default .default }}
-{{- end }}
-
-{{/* "Deployment" while the gateways' Deployment of chart 0.2.0 must stay, else empty. Helm deletes an object that a chart no longer has
-at once, before it waits for new ones. So the Deployment stays until an upgrade finds all pods of the StatefulSet available. */}}
-{{- define "holdfast.kept-deployment" -}}
-{{- $keep := .Values.gateway.keepDeployment }}
-{{- if kindIs "bool" $keep }}
-{{- if $keep }}Deployment{{ end }}
-{{- else if and $keep (ne (toString $keep) "auto") }}
-{{- fail "gateway.keepDeployment must be auto, true or false" }}
-{{- else if .Release.IsUpgrade }}
-{{- $name := printf "%s-gateway" (include "holdfast.name" .) }}
-{{- $old := lookup "apps/v1" "Deployment" .Release.Namespace $name }}
-{{- if eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $old) .Release.Name }}
-{{- $available := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "status" "availableReplicas" 0 }}
-{{- if lt (int $available) (int .Values.gateway.replicas) }}Deployment{{ end }}
-{{- end }}
-{{- end }}
+{{/* Adds its digest to the template of a pod, the argument, so that an upgrade can tell whether it would replace the pod. */}}
+{{- define "holdfast.with-digest" -}}
+{{- $template := fromYaml . }}
+{{- with $template.Error }}{{ fail (printf "the values give no valid pod: %s" .) }}{{ end }}
+{{- $_ := set $template.metadata.annotations "holdfast/template" (toJson $template | sha256sum) }}
+{{- toYaml $template }}
 {{- end }}

@@ -4,11 +4,8 @@
 {{- $pods := dict "root" . "component" "node" "values" .Values.nodes }}
 {{- $strategy := .Values.nodes.updateStrategy | default "RollingUpdate" | toString }}
 {{- if not (has $strategy (list "RollingUpdate" "OnDelete")) }}{{ fail "nodes.updateStrategy must be RollingUpdate or OnDelete" }}{{ end }}
-{{- $template := include "holdfast.node" . | fromYaml }}
-{{- with $template.Error }}{{ fail (printf "the values give no valid pod for the nodes: %s" .) }}{{ end }}
-{{- /* A pod carries the digest of its template, so that an upgrade can tell whether it would replace the pod. */}}
-{{- $digest := toJson $template | sha256sum }}
-{{- $_ := set $template.metadata.annotations "holdfast/template" $digest }}
+{{- $template := include "holdfast.node" . | include "holdfast.with-digest" | fromYaml }}
+{{- $digest := get $template.metadata.annotations "holdfast/template" }}
 {{- include "holdfast.check-storage" (dict "root" . "name" $name "key" "nodes" "storage" .Values.nodes.storage) }}
 {{- include "holdfast.check-quorum" (dict "root" . "digest" $digest "rolls" (eq $strategy "RollingUpdate")) }}
 apiVersion: apps/v1

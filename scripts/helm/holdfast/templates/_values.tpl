@@ -1,0 +1,44 @@
+{{/* Checks of the values alone. They also work if the chart is only rendered. */}}
+
+{{- define "holdfast.check-ids" -}}
+{{- if not (regexMatch `^\d+$` (toString .Values.nodes.replicas)) }}{{ fail "nodes.replicas must be a whole number, such as 3 or 5" }}{{ end }}
+{{- if not (regexMatch `^\d+$` (toString (.Values.gateway.replicas | default 0))) }}{{ fail "gateway.replicas must be a whole number" }}{{ end }}
+{{- if or (not .Values.cluster) (gt (len (toString .Values.cluster)) 64) }}{{ fail "cluster must be a name of 1 to 64 bytes" }}{{ end }}
+{{- range $pod, $id := .Values.nodes.ids }}
+  {{- if not (and (regexMatch `^(0|[1-9]\d*)$` (toString $pod)) (regexMatch `^([1-9]\d{0,14}|null)$` (toJson $id | trimAll `"`))) }}
+    {{- fail (printf `nodes.ids has "%v": %v, but it needs a pod's number and an id from 1, such as {"1": 102}` $pod $id) }}
+  {{- end }}
+{{- end }}
+{{- $owners := dict }}
+{{- range $pod := until (int .Values.nodes.replicas) }}
+  {{- $id := include "holdfast.id" (dict "root" $ "pod" $pod) }}
+  {{- if hasKey $owners $id }}
+    {{- fail (printf "the pods %v and %d would both have the node id %s. In nodes.ids, give the new node an id that the cluster has never had." (get $owners $id) $pod $id) }}
+  {{- end }}
+  {{- $_ := set $owners $id $pod }}
+{{- end }}
+{{- end }}
+
+{{/* TOML lets a file define each key and each table only once. */}}
+{{- define "holdfast.check-node-keys" -}}
+{{- $added := include "holdfast.toml-keys" .Values.nodes.config | splitList " " }}
+{{- range include "holdfast.node-settings" (dict "root" . "pod" 0) | include "holdfast.toml-keys" | splitList " " | compact }}
+  {{- $table := splitList "." . | first }}
+  {{- if has . $added }}
+    {{- fail (printf "nodes.config must not set %s, because the chart sets it" .) }}
+  {{- else if has $table $added }}
+    {{- fail (printf "nodes.config must not define the table %s, because the chart does. Write `%s.KEY = VALUE` above your first table." $table $table) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Fails if a part of gateway.serviceAccount, the argument, would be ignored or misread. */}}
+{{- define "holdfast.check-account" -}}
+{{- if or (not (kindIs "map" .)) (omit . "create" "name" "annotations") }}
+{{- fail "gateway.serviceAccount takes only the keys create, name and annotations" }}
+{{- else if not (kindIs "bool" (.create | default false)) }}
+{{- fail "gateway.serviceAccount.create must be true or false" }}
+{{- else if and .annotations (not .create) }}
+{{- fail "gateway.serviceAccount.annotations need create: true. Annotate an existing account with kubectl." }}
+{{- end }}
+{{- end }}
