@@ -13,7 +13,8 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
-    ulimits: { nofile: 65536 }
+    # Set this if the log warns of a low limit on open files. An engine that may not raise the limit then refuses the container.
+    # ulimits: { nofile: 65536 }
 
 volumes:
   # With a fixed name, Compose still finds the ledger after you rename the folder.

@@ -37,6 +37,8 @@ def image(program, packages, parts, licences, version, epoch, level):
         Item("/etc/group", f"root:x:0:\nholdfast:x:{USER}:\n".encode()),
         Item("/etc/nsswitch.conf", b"hosts: files dns\n"),
         folder(DATA, 0o700, USER),
+        # For the data of `holdfast dev`.
+        folder("/tmp", 0o1777),
     ]
     own = [
         copy("/usr/bin/holdfast", program, 0o755),

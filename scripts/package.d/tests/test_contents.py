@@ -100,6 +100,9 @@ def check_unit(root, files, name):
     program, *_, configuration = setting["ExecStart"].split()
     assert program[1:] in files and configuration[1:] in files, setting["ExecStart"]
     assert re.search(rf"^u {setting['User']} ", files["usr/lib/sysusers.d/holdfast.conf"].decode(), re.MULTILINE)
+    # A service that faces callers needs both settings for port 443. No service has any other privilege.
+    capabilities = "" if name == "holdfast" else "CAP_NET_BIND_SERVICE"
+    assert setting["CapabilityBoundingSet"] == setting.get("AmbientCapabilities", "") == capabilities, name
     command = [f"{root}{program}", *setting["ExecStart"].split()[1:-1], f"{root}{configuration}"]
     environment = {"PATH": os.environ["PATH"], "OPENAI_API_KEY": "none"}
     # `up` has no --check. With --help, it still refuses an unknown flag. test_package.py starts it.
@@ -129,6 +132,7 @@ def check_compose(made, folder):
     published, mounted = rf"127\.0\.0\.1(\s+target: |:\d+:){port}\b", rf"data(\s+target: |:){volume}(\n|:rw)"
     for expected in (published, mounted, "OPENAI_API_KEY: none", "stop_grace_period: (1m0s|60s)"):
         assert re.search(expected, said), f"no {expected} in:\n{said}"
+    assert "ulimits" not in said, "an engine with a lower hard limit may refuse the container"
 
 
 def check_manual(files):
@@ -187,6 +191,7 @@ def check_image(made, root, files):
     assert int(settings["User"].split(":")[0]) > 0
     (volume,) = settings["Volumes"]
     assert (root / volume[1:]).is_dir()
+    assert (root / "tmp").stat().st_mode & 0o7777 == 0o1777, "`holdfast dev` needs a temporary folder"
     loaded = subprocess.run(["ldd", root / "usr/bin/holdfast"], capture_output=True, text=True, check=False).stdout
     for library in re.findall(r"(/\S+) \(0x", loaded):
         assert (root / library[1:]).exists(), f"the image lacks {library}"

@@ -31,7 +31,9 @@ def run(made):
         use(root, inside)
         use_up(root, inside)
 
+        inside("systemctl", "--root=/", "enable", *SERVICES.values())
         inside("dpkg", "--no-triggers", "--purge", "holdfast")
+        assert inside("find", "/etc/systemd", "-name", "holdfast*") == "", "a purge must disable the services"
         assert not (root / "etc/holdfast").exists()
         assert not (root / "usr/bin/holdfast").exists()
         assert any((root / "var/lib/holdfast").iterdir()), "a purge must leave the data"
@@ -63,7 +65,7 @@ def prepare(root, inside, name):
 
 
 def use_up(root, inside):
-    """Starts `holdfast up` twice as its unit says. Commands of its user need no flags."""
+    """Starts `holdfast up` as its unit says, also after root has restored a backup. Commands of its user need no flags."""
     service, command = prepare(root, inside, "holdfast-up")
     with provider(service) as to_provider:
         up = service.notified(command, to_provider)
@@ -71,6 +73,14 @@ def use_up(root, inside):
         stop(up, 45)
         up = service.notified(command, to_provider)
         assert chat("http://127.0.0.1:8080", key)
+        service.ask("holdfast", "snapshot", "save", "ledger.backup", "--with-usage")
+        stop(up, 45)
+
+        inside("mv", f"{service.folder}/node", "/root/node.old")
+        as_root = Place(root, 0, service.folder)
+        as_root.ask("holdfast", "snapshot", "restore", "ledger.backup", "--set", "data_dir=node", "--set", "cluster_id=holdfast-2")
+        up = service.notified(command, to_provider)
+        assert "laptop" in service.ask("holdfast", "key", "list")
         stop(up, 45)
 
 
