@@ -23,7 +23,7 @@ use super::connection::{AnswerBody, Phases, Stream};
 use super::{Paths, request_id};
 use crate::answer::{RecentErrors, RequestNotes};
 use crate::config::Requests;
-use crate::identity::ConnectionSeat;
+use crate::identity::{ConnectionSeat, site};
 use crate::limits::{HANDSHAKES_MAX, SEAT_PAUSE};
 use crate::spans;
 
@@ -31,6 +31,7 @@ use crate::spans;
 pub(crate) struct Listener {
     pub(crate) settings: Requests,
     pub(crate) acceptor: Acceptor,
+    pub(crate) tls_mode: holdfast_tls::Mode,
     pub(crate) paths: Arc<Paths>,
     pub(crate) recent_errors: Arc<RecentErrors>,
     pub(crate) seats: Seats,
@@ -72,6 +73,7 @@ impl Listener {
         let seat_lost = seat.lost();
         let connection_seat = Arc::new(ConnectionSeat::new(seat));
         let peer = stream.peer().cloned();
+        let has_optional_tls = self.tls_mode == holdfast_tls::Mode::Optional && stream.as_plain().is_none();
         let phases = Phases::new();
         let paths = Arc::clone(&self.paths);
         let recent_errors = Arc::clone(&self.recent_errors);
@@ -95,6 +97,9 @@ impl Listener {
         let service = service_fn(move |mut request: Request<hyper::body::Incoming>| {
             if let Some(peer) = &peer {
                 request.extensions_mut().insert(peer.clone());
+            }
+            if has_optional_tls {
+                site::mark_as_secure(request.headers_mut());
             }
             request.extensions_mut().insert(Arc::clone(&connection_seat));
             let answering = phases.begin_answer();

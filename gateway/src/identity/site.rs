@@ -16,6 +16,8 @@ use crate::limits::{COOKIE_BYTES_MAX, SESSION_COOKIES_MAX};
 /// The header of the console's requests. A page of another site cannot send it without the gateway's consent.
 const CONSOLE: &str = "x-holdfast-console";
 
+const FORWARDED_PROTO: &str = "x-forwarded-proto";
+
 /// The characters that are percent-encoded in the value of a cookie.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
@@ -24,13 +26,18 @@ pub(crate) fn is_of_console(path: &str) -> bool {
     path == "/api/me" || path.starts_with("/api/admin/")
 }
 
+/// Marks a request that has come with TLS to a port where that is optional, as a load balancer would.
+pub(crate) fn mark_as_secure(request: &mut HeaderMap) {
+    request.insert(FORWARDED_PROTO, HeaderValue::from_static("https"));
+}
+
 /// Where browsers find the gateway.
 pub(crate) struct Site {
     /// The configured scheme, host and port. `None`: they are taken from the headers of each request.
     origin: Option<String>,
     /// The path before all paths of the gateway, if `origin` is set.
     prefix: String,
-    has_tls: bool,
+    requires_tls: bool,
 }
 
 /// When a browser sends a cookie.
@@ -48,7 +55,8 @@ impl Site {
         // The path begins at the third slash, after the two in `://`.
         let (origin, prefix) = url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
         let origin = (!origin.is_empty()).then(|| origin.to_owned());
-        Site { origin, prefix: prefix.to_owned(), has_tls: !config.tls.is_empty() }
+        let requires_tls = !config.tls.is_empty() && config.tls.mode == holdfast_tls::Mode::Required;
+        Site { origin, prefix: prefix.to_owned(), requires_tls }
     }
 
     /// The path that browsers see before all paths of the gateway, such as `/llm`. A proxy removes it from each request.
@@ -61,9 +69,8 @@ impl Site {
 
     /// Whether the browser uses TLS, perhaps to a load balancer.
     fn is_secure(&self, request: &HeaderMap) -> bool {
-        let is_forwarded =
-            text(request, "x-forwarded-proto").is_some_and(|scheme| scheme.starts_with("https"));
-        self.origin.as_ref().map_or(self.has_tls || is_forwarded, |origin| origin.starts_with("https:"))
+        let is_forwarded = text(request, FORWARDED_PROTO).is_some_and(|scheme| scheme.starts_with("https"));
+        self.origin.as_ref().map_or(self.requires_tls || is_forwarded, |origin| origin.starts_with("https:"))
     }
 
     /// Scheme, host and port, as in `https://llm.my.internal`.

@@ -252,8 +252,15 @@ impl Gateway {
                 .with_grace(crate::limits::SEAT_GRACE);
         let recent_errors = Arc::clone(&api.recent_errors);
         let paths = Arc::new(Paths::new(&config, credentials, current_proxy, api));
-        let port =
-            Listener { settings, seats, acceptor: http, paths, recent_errors, leaving: leaving.clone() };
+        let port = Listener {
+            settings,
+            seats,
+            acceptor: http,
+            tls_mode: config.tls.mode,
+            paths,
+            recent_errors,
+            leaving: leaving.clone(),
+        };
         let journal_error = tokio::select! {
             connections = port.serve(listener, shutdown) => {
                 drain(&config, tasks, &proxy, connections).await;

@@ -143,3 +143,23 @@ async fn certificates_are_enough_for_callers_the_gateway_and_a_closed_cluster() 
     stop.send(()).unwrap();
     running.await.unwrap().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_optional_tls_the_cookies_of_the_console_fit_the_connection() {
+    let folder = tempfile::tempdir().unwrap();
+    let valid = Validity::days(100);
+    let (authority, _) = Authority::make(folder.path(), "test", valid).unwrap();
+    let Issued { cert, key, .. } =
+        authority.sign(Role::Gateway, "a", &["127.0.0.1".to_owned()], valid).unwrap();
+    let world = World::new(&plan("", LIMITS)).await;
+    let optional = Settings { cert, key, mode: holdfast_tls::Mode::Optional, ..Settings::default() };
+    let gateway = world.gateway("a", |config| config.tls = optional.into()).await;
+
+    let plain =
+        gateway.send("POST", "/console/sign-out", &[("x-holdfast-console", "1")], String::new()).await;
+    assert!(!plain.headers()["set-cookie"].to_str().unwrap().contains("Secure"));
+    let caller = Settings { ca: authority.certificate(), ..Settings::default() };
+    let secure =
+        ask(gateway.address, &caller, "POST /console/sign-out", "x-holdfast-console: 1\r\n", "").await;
+    assert!(secure.contains("; Secure"), "{secure}");
+}
