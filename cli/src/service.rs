@@ -51,15 +51,16 @@ pub fn load_config<C: Configuration>(
     flags: Vec<Layer>,
     check_only: bool,
 ) -> Outcome<Option<C>> {
-    load_config_with(settings, file, flags, check_only, |_, _| {})
+    load_config_with(settings, file, flags, check_only, |_| None, |_, _| {})
 }
 
-/// As `load_config`. `more` adds fields to the JSON of `--check`.
+/// As `load_config`. `find_problem` makes a further check of a valid configuration. `more` adds fields to the JSON of `--check`.
 pub fn load_config_with<C: Configuration>(
     settings: &Settings,
     file: Option<&Path>,
     flags: Vec<Layer>,
     check_only: bool,
+    find_problem: impl FnOnce(&C) -> Option<ConfigProblem>,
     more: fn(&C, &mut serde_json::Value),
 ) -> Outcome<Option<C>> {
     let name = name_of(file);
@@ -67,7 +68,10 @@ pub fn load_config_with<C: Configuration>(
     if !check_only {
         crate::logs::note_format::<C>(&text, &flags);
     }
-    let loaded = load(&C::default(), &text, flags);
+    let loaded = load(&C::default(), &text, flags).and_then(|config| match find_problem(&config) {
+        Some(problem) => Err(vec![problem]),
+        None => Ok(config),
+    });
     let problems = loaded.as_ref().err().map_or(&[][..], Vec::as_slice);
     if check_only && (settings.output.is_json() || problems.is_empty()) {
         let shown: Vec<_> = problems.iter().map(document).collect();

@@ -142,3 +142,22 @@ fn a_restore_by_root_leaves_files_of_the_directorys_owner() {
     let others = Command::new("find").args([".", "!", "-user", "4711"]).current_dir(&home).output().unwrap();
     assert_eq!(String::from_utf8(others.stdout).unwrap(), "./of-root\n");
 }
+
+#[test]
+fn a_check_can_open_the_certificates() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |line: &str| Answer::of(program().args(line.split(' ')).current_dir(&folder).output().unwrap());
+    run("cert authority --cluster holdfast");
+    run("cert node 1 --address 127.0.0.1");
+    let files = "--set=tls.ca=ca.pem --set=tls.cert=node-1.pem --set=tls.key=node-1.key";
+    for (command, code) in [
+        ("serve --set=node_id=1", 0),
+        ("serve --set=node_id=2", 1),
+        ("gateway --set=tls.crl=ca.crl", 0),
+        ("gateway --set=tls.crl=missing", 1),
+    ] {
+        assert_eq!(run(&format!("{command} --check {files}")).code, 0, "{command}");
+        let answer = run(&format!("{command} --check --certificates {files}"));
+        assert_eq!(answer.code, code, "{command}: {}", answer.stderr);
+    }
+}

@@ -36,3 +36,11 @@ impl OwnCertificates {
         all.filter_map(Certificates::holder).map(|holder| holder.cluster).next()
     }
 }
+
+impl GatewayConfig {
+    /// Why a gateway could not start with its certificates.
+    #[doc(hidden)]
+    pub fn find_certificate_problem(&self) -> Option<ConfigProblem> {
+        OwnCertificates::open(self).err()
+    }
+}

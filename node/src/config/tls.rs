@@ -1,8 +1,19 @@
 //! The certificates that the configuration names.
 
+use holdfast_config::ConfigProblem;
 use holdfast_tls::{Certificates, Mode, Peer};
 
 use super::NodeConfig;
+
+impl NodeConfig {
+    /// Why a node could not start with the files of `tls`.
+    #[doc(hidden)]
+    pub fn find_certificate_problem(&self) -> Option<ConfigProblem> {
+        read_certificates(self)
+            .err()
+            .map(|why| ConfigProblem::new("tls", why.trim_start_matches("tls: ").to_owned()))
+    }
+}
 
 /// Reads the certificates. `None` if none are configured.
 pub(crate) fn read_certificates(config: &NodeConfig) -> Result<Option<Certificates>, String> {

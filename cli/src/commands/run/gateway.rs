@@ -39,6 +39,9 @@ pub struct Args {
     /// Check the configuration, list every problem, and exit
     #[arg(long)]
     check: bool,
+    /// With --check: also open and check the certificates, as a start does
+    #[arg(long, requires = "check")]
+    certificates: bool,
     /// Print the digest of this gateway's estimator and exit. A plan can require this digest
     #[arg(long, conflicts_with = "check")]
     estimator: bool,
@@ -64,6 +67,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         args.config.as_deref(),
         flags,
         args.check,
+        |config| if args.certificates { config.find_certificate_problem() } else { None },
         |config, answer| {
             answer["uncharged_paths"] = config.uncharged_paths().into();
         },

@@ -27,6 +27,9 @@ pub struct Args {
     /// Check the configuration, list every problem, and exit
     #[arg(long)]
     check: bool,
+    /// With --check: also open and check the certificates, as a start does
+    #[arg(long, requires = "check")]
+    certificates: bool,
     /// Write the configuration of a new node to --config, with the keys of --set, and exit. Callers of the node need credentials; the
     /// secret of the first admin goes to admin.key beside the configuration
     #[arg(long, conflicts_with = "check")]
@@ -68,7 +71,14 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
 
     // Load the configuration. Reloads compare with `loaded`, which lacks the changes below.
     let reloads = Reloads::listen(args.config.clone(), args.set.clone())?;
-    let config = service::load_config::<NodeConfig>(settings, args.config.as_deref(), args.set, args.check)?;
+    let config = service::load_config_with::<NodeConfig>(
+        settings,
+        args.config.as_deref(),
+        args.set,
+        args.check,
+        |config| if args.certificates { config.find_certificate_problem() } else { None },
+        |_, _| {},
+    )?;
     let Some(mut config) = config else { return Ok(()) };
     let loaded = config.clone();
     if let Some(entries) = args.page_entries {
