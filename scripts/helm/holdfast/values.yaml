@@ -19,7 +19,7 @@ preflight: true
 
 # The jobs for `plan` and `preflight`. Their pods are like those of the nodes or gateways, except for these values.
 jobs:
-  # Empty: each container requests 10m and 32Mi, with the limits 500m and 256Mi.
+  # Empty: each container requests 50m and 32Mi, with the limits 500m and 256Mi.
   resources: {}
   podLabels: {}
   podAnnotations: {}

@@ -2,7 +2,7 @@
 (dict "root" . "component" NAME "like" POD_TEMPLATE "config" CONFIG_MAP "restart" POLICY "commands" (dict CONTAINER ARGS)). */}}
 {{- define "holdfast.job-pod" -}}
 {{- $model := first .like.spec.containers }}
-{{- $resources := dict "requests" (dict "cpu" "10m" "memory" "32Mi") "limits" (dict "cpu" "500m" "memory" "256Mi") }}
+{{- $resources := dict "requests" (dict "cpu" "50m" "memory" "32Mi") "limits" (dict "cpu" "500m" "memory" "256Mi") }}
 {{- $annotations := dict }}
 {{- range $key, $value := .like.metadata.annotations }}
   {{- if not (regexMatch `^(holdfast|prometheus\.io)/` $key) }}{{ $_ := set $annotations $key $value }}{{ end }}
