@@ -43,3 +43,35 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup default 1.95
       - run: scripts/mutants --gateway
+
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [kubernetes, docker, systemd, sign-in]
+    runs-on: ubuntu-latest
+    # The script needs Debian 12, and the right to make namespaces and control groups.
+    container:
+      image: rust:1.95-bookworm
+      options: --init --privileged --cgroupns=host
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get update && apt-get install --yes --no-install-recommends chromium iproute2 jq python3
+      - run: cargo build --locked --package holdfast-cli
+      # A skipped part fails the job too.
+      - run: scripts/platforms/run ${{ matrix.part }}
+        timeout-minutes: 90
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: failed-${{ matrix.part }}-${{ github.run_attempt }}
+          path: target/platforms/sandboxes/*/log

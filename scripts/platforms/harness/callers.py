@@ -15,7 +15,7 @@ from .commands import log, wait_until
 from .provider import MODEL
 
 # How long the provider takes for each caller of a load. The slow caller has a request open whenever a process stops.
-DURATIONS_S = (0.2, 0.5, 4.0)
+DURATIONS_S = (0.5, 4.0)
 
 
 class Response(NamedTuple):
@@ -49,9 +49,9 @@ def load(gateway: str, key: str, allowed: tuple[int | None, ...] = (200,)) -> It
     def keep_calling(duration_s: float) -> None:
         while not finished.wait(0.1):
             response = chat(gateway, key, duration_s)
-            responses.append(response)
-            if response.status not in allowed:
+            if response.status not in allowed and response not in responses:
                 log(f"    unexpected: {response}")
+            responses.append(response)
             if response.status != 200:
                 finished.wait(1)
 

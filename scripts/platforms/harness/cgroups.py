@@ -1,4 +1,8 @@
-"""A sandbox's control groups. They lie below those of the process that starts it, whose limits therefore still hold."""
+"""A sandbox's control groups.
+
+With cgroup v1 they lie below the caller's groups, whose limits therefore still hold. With cgroup v2, a group that has processes cannot
+pass controllers to its children. So the sandbox's group lies beside the caller's, and keeps its own processes in a leaf.
+"""
 
 import os
 from pathlib import Path
@@ -7,12 +11,18 @@ from typing import NamedTuple
 from .commands import run
 
 ROOT = Path("/sys/fs/cgroup")
+LEAF = "harness"
 
 
 class Hierarchy(NamedTuple):
     controllers: str  # empty for cgroup v2
     mount_point: Path
     own_group: Path
+
+    def place_group(self, name: str) -> Path:
+        if self.mount_point == ROOT and self.own_group != ROOT:
+            return self.own_group.with_name(name)
+        return self.own_group / name
 
 
 def list_hierarchies() -> list[Hierarchy]:
@@ -39,7 +49,21 @@ def create(group: Path) -> None:
 
 def join(groups: list[Path]) -> None:
     for group in groups:
-        (group / "cgroup.procs").write_text(str(os.getpid()))
+        leaf = group / LEAF if (group / LEAF).exists() else group
+        (leaf / "cgroup.procs").write_text(str(os.getpid()))
+
+
+def delegate(group: Path) -> None:
+    """Moves the group's processes into its leaf, so that they compete with containers as one, and passes its controllers on."""
+    is_v2 = (group / "cgroup.controllers").exists()
+    if not is_v2 and not (group / "cpu.shares").exists():
+        return
+    (group / LEAF).mkdir()
+    for pid in (group / "cgroup.procs").read_text().split():
+        (group / LEAF / "cgroup.procs").write_text(pid)
+    if is_v2:
+        for controller in (group / "cgroup.controllers").read_text().split():
+            (group / "cgroup.subtree_control").write_text(f"+{controller}")
 
 
 def remove(group: Path) -> bool:

@@ -58,7 +58,7 @@ class Sandbox:
         self.stop()
         shutil.rmtree(self.folder, ignore_errors=True)
         self.logs.mkdir(parents=True)
-        groups = [hierarchy.own_group / f"holdfast-{self.folder.name}-{os.getpid()}" for hierarchy in cgroups.list_hierarchies()]
+        groups = [hierarchy.place_group(f"holdfast-{self.folder.name}-{os.getpid()}") for hierarchy in cgroups.list_hierarchies()]
         (self.folder / "cgroups.json").write_text(json.dumps(groups, default=str))
         try:
             for group in groups:
@@ -79,6 +79,8 @@ class Sandbox:
         first_line = unshare.stdout.readline()
         if first_line != "ready\n":
             raise Unsupported(f"this machine refuses a sandbox: {first_line}{unshare.stdout.read()}")
+        for group in groups:
+            cgroups.delegate(group)
 
     def execute(self, *command: str | Path) -> int:
         """Runs a command inside, and returns its status. The caller's credentials, proxies and clusters stay outside."""
