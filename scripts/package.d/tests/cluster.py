@@ -9,7 +9,7 @@ import threading
 import yaml
 
 KINDS = {
-    "v1": {"configmaps": "ConfigMap", "pods": "Pod", "services": "Service"},
+    "v1": {"configmaps": "ConfigMap", "pods": "Pod", "secrets": "Secret", "services": "Service"},
     "batch/v1": {"jobs": "Job"},
     "apps/v1": {"deployments": "Deployment", "statefulsets": "StatefulSet"},
     "policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},

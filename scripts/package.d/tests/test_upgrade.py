@@ -185,6 +185,11 @@ def keep_gateway_defaults(release):
     rendered = render({})
     assert DEFAULTS not in rendered and rendered[STATEFUL_SET]["spec"]["template"] == objects[STATEFUL_SET]["spec"]["template"]
     assert rendered[STATEFUL_SET]["spec"]["podManagementPolicy"] == "Parallel"
+    # The chart's variables would override those of a secret.
+    assert "HOLDFAST_GATEWAY_TLS_" in str(objects[STATEFUL_SET])
+    objects["Secret", "own"] = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "own"}, "data": {"TLS_CERT": ""}}
+    release.upgrade({"gateway": {"extraEnvFrom": [{"prefix": "HOLDFAST_GATEWAY_", "secretRef": {"name": "own"}}]}})
+    assert "HOLDFAST_GATEWAY_TLS_" not in str(objects[STATEFUL_SET])
 
 
 def change_the_plan(release):

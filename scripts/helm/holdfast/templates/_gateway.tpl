@@ -109,9 +109,20 @@ spec:
     {{- include "holdfast.extra-volumes" $pods | nindent 4 }}
 {{- end }}
 
-{{/* Variables for settings that gateway.config and gateway.extraEnv leave to the chart. */}}
+{{/* The names of the variables in gateway.secret and gateway.extraEnvFrom, separated by spaces. Empty if the chart is only rendered. */}}
+{{- define "holdfast.gateway-imported-variables" -}}
+{{- range $source := append (.Values.gateway.extraEnvFrom | default list) (dict "secretRef" (dict "name" .Values.gateway.secret)) }}
+  {{- range $field, $kind := dict "secretRef" "Secret" "configMapRef" "ConfigMap" }}
+    {{- with dig $field "name" "" $source }}
+      {{- range lookup "v1" $kind $.Release.Namespace . | dig "data" dict | keys }}{{ $source.prefix | default "" }}{{ . }} {{ end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Variables for the settings that the values leave to the chart. */}}
 {{- define "holdfast.gateway-default-env" -}}
-{{- $chosen := list }}
+{{- $chosen := include "holdfast.gateway-imported-variables" . | splitList " " }}
 {{- range include "holdfast.toml-keys" .Values.gateway.config | splitList " " }}
   {{- $chosen = append $chosen (include "holdfast.gateway-variable" .) }}
 {{- end }}
