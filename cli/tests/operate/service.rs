@@ -18,7 +18,7 @@ use crate::operate::page;
 /// The sections of the page that these tests run.
 pub const SECTIONS: &[&str] = &["Upgrade", "Full disk"];
 
-/// The first start of a node. The install page does the same over ssh, which scripts/package.d/tests/test_install.py runs.
+/// The first start of a node. The install page does the same over ssh, which scripts/platforms/systemd/cluster.py runs.
 const BOOTSTRAP: [&str; 5] = [
     "holdfast serve --check --config /etc/holdfast/holdfast.toml",
     "sudo systemctl set-environment HOLDFAST_BOOTSTRAP=1",

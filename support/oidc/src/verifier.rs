@@ -34,7 +34,9 @@ pub enum TokenError {
         "the token has more than {TOKEN_BYTES_MAX} bytes; let the identity provider put fewer groups into it"
     )]
     TooLong,
-    #[error("the token is not signed with an algorithm that counts here (oidc.algorithms)")]
+    #[error(
+        "the token is not signed with an algorithm that counts here (oidc.algorithms); choose one of those at the identity provider, such as RS256"
+    )]
     Algorithm,
     #[error("the token is from another identity provider (oidc.issuer)")]
     Issuer,
