@@ -190,8 +190,9 @@ pub(super) fn log_usage(
 }
 
 fn format_correction(shard: &v1::ShardEntry, spent: Amounts) -> String {
-    let amounts = list_amounts(shard, spent).join(" --actual ");
-    format!("`holdfast shard close {} --actual {amounts} --reason journal`", shard.id)
+    let id = &shard.id;
+    let usage_flags = format!(" --actual {}", list_amounts(shard, spent).join(" --actual "));
+    format!("`holdfast shard close {id}{usage_flags} --reason journal`")
 }
 
 /// `UNIT=AMOUNT` for each unit of the shard, also with 0: an operator's correction changes only the units that it names.
