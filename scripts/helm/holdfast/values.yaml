@@ -10,8 +10,9 @@ image:
 # The name of the cluster. Nodes refuse data of another cluster.
 cluster: holdfast
 
-# The text of a plan, for example from `--set-file plan=plan.yaml`. It never replaces a plan that somebody has published in another way.
+# The text of a plan, for example from `--set-file plan=plan.yaml`. It never undoes a change that somebody has made in another way.
 # Empty: a cluster without a plan gets the first plan of `holdfast up`. false: the chart publishes none.
+# If you remove the value, or roll back to a revision without it, the active plan stays.
 plan: ""
 
 # Tries the new values before an installation or upgrade changes anything. See "Checks before a change" in docs/operate/kubernetes.md.

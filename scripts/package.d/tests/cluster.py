@@ -9,7 +9,7 @@ import threading
 import yaml
 
 KINDS = {
-    "v1": {"configmaps": "ConfigMap", "pods": "Pod", "secrets": "Secret", "services": "Service"},
+    "v1": {f"{kind.lower()}s": kind for kind in ("ConfigMap", "PersistentVolumeClaim", "Pod", "Secret", "Service")},
     "batch/v1": {"jobs": "Job"},
     "apps/v1": {"deployments": "Deployment", "statefulsets": "StatefulSet"},
     "policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},
@@ -49,12 +49,12 @@ def discovery():
 
 class Cluster(http.server.ThreadingHTTPServer):
     """New pods become ready only with `settle`. `serving_min` is the lowest number of ready gateways behind their service.
-    `stopped` lists the ready nodes that were stopped while another was down. `jobs` lists all jobs that were created."""
+    `stopped` lists the ready nodes that were stopped while another was down. `jobs` has all jobs that were created, by name."""
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.objects, self.serving_min, self.stopped = {}, 0, []
-        self.jobs = []
+        self.jobs = {}
         self.lock = threading.Lock()
         self.kubeconfig = json.dumps({
             "clusters": [{"name": "test", "cluster": {"server": f"http://127.0.0.1:{self.server_port}"}}],
@@ -125,7 +125,7 @@ class Cluster(http.server.ThreadingHTTPServer):
             if old and old["spec"] != new["spec"]:
                 return False
             if not old:
-                self.jobs.append(key[1])
+                self.jobs[key[1]] = new
             new["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
         for claim in new.get("spec", {}).get("volumeClaimTemplates", []):
             requests = claim["spec"]["resources"]["requests"]

@@ -45,6 +45,8 @@ def run(made):
     check_refusals()
     check_defaults()
     check_identities()
+    check_notes()
+    check_plan_hook()
     test_upgrade.run()
     with scratch() as place:
         try:
@@ -216,6 +218,60 @@ def check_identities():
     assert template["metadata"]["labels"]["azure.workload.identity/use"] == "true" and token in template["spec"]["volumes"]
     values["gateway"]["serviceAccount"]["annotations"]["azure.workload.identity/client-id"] = "another"
     assert render(values)[test_upgrade.STATEFUL_SET]["spec"]["template"] != template, "another identity needs new pods"
+
+
+def render_notes(values):
+    with helm_python.Chart.load(CHART) as chart:
+        return chart.render(values, name="holdfast", namespace="default", is_install=True)["holdfast/templates/NOTES.txt"]
+
+
+def check_notes():
+    assert "keeps the active plan" in render_notes({}) and "keeps the active plan" not in render_notes({"plan": PLAN})
+    assert "is not published" in render_notes({"plan": PLAN, "preflight": False})
+    # Helm adds all of values.yaml, so the chart must know each of its keys.
+    assert "WARNING" not in render_notes({"plan": PLAN, "global": {"a": 1}, "enabled": True, "x-pods": SCHEDULING, "nodes": SCHEDULING})
+
+    defaults = yaml.safe_load(pathlib.Path(CHART, "values.yaml").read_text())
+    maps = [key for key, value in defaults.items() if isinstance(value, dict)]
+    typos = {"plans": PLAN, "backup": {"volume": {"emptyDir": {}}}, "nodes": {"storage": {"sise": "1Gi"}}}
+    notes = render_notes(merged(typos, {key: {"clr": "a"} for key in maps}))
+    expected = {"plans", "backup", "nodes.storage.sise", *(f"{key}.clr" for key in maps)}
+    assert set(re.findall(r"^WARNING: the chart has no value (\S+),", notes, re.MULTILINE)) == expected, notes
+
+
+def check_plan_hook():
+    """The strict job checks an installation over kept volumes until it has passed. Only this job gets the previous plan."""
+    name = "holdfast-change-plan"
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data-holdfast-1"}}
+    with test_upgrade.helm_and_cluster() as (helm, cluster):
+
+        def find_hook(action, values):
+            cluster.jobs.clear()
+            action(CHART, "holdfast", values, wait="hookOnly")
+            hook = cluster.jobs.pop(name, None)
+            assert "previous" not in str(cluster.jobs)
+            return hook
+
+        assert not find_hook(helm.install, {"plan": "a"})
+        helm.uninstall("holdfast", wait="hookOnly")
+        cluster.objects["PersistentVolumeClaim", "data-holdfast-1"] = claim
+        job = find_hook(helm.install, {"plan": "a"})
+        assert "post-install" in job["metadata"]["annotations"]["helm.sh/hook"] and "ttlSecondsAfterFinished" not in job["spec"]
+        assert "--strict" in str(job) and "--replaces" not in str(job)
+        # Helm leaves the job there if it fails.
+        cluster.objects["Job", name] = job
+        assert not find_hook(helm.upgrade, {"plan": "a", "backups": {"volume": {"emptyDir": {}}, "restore": "a.backup"}})
+        assert find_hook(helm.upgrade, {"plan": "a"})["metadata"]["annotations"] == job["metadata"]["annotations"]
+        assert not find_hook(helm.upgrade, {"plan": "a"})
+
+        before = dict(cluster.objects)
+        job = find_hook(helm.upgrade, {"plan": "b"})
+        validate(json.dumps(job))
+        pod = job["spec"]["template"]["spec"]
+        (container,) = pod["containers"]
+        mount, volume = container["volumeMounts"][-1], pod["volumes"][-1]
+        assert container["args"][-2:] == ["--replaces", f"{mount['mountPath']}/plan.yaml"] and mount["name"] == volume["name"]
+        assert before["ConfigMap", volume["configMap"]["name"]]["data"] == {"plan.yaml": "a"}
 
 
 def play(made, place):

@@ -232,6 +232,8 @@ def create_volumes() -> None:
         "metadata": {"name": "folders", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
         "provisioner": "kubernetes.io/no-provisioner",
         "allowVolumeExpansion": True,
+        # With immediate binding, a pod that the scheduler sees before its claim is bound can stay pending.
+        "volumeBindingMode": "WaitForFirstConsumer",
     })
     on_this_machine = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
     volumes = []

@@ -187,6 +187,12 @@ def the_chart_never_replaces_the_plan_of_a_person() -> None:
     helm(*UPGRADE, with_plan)
 
 
+def after_a_merge_the_value_changes_the_plan_again() -> None:
+    write_plan(5000)
+    helm(*UPGRADE, "--set-file=plan=plan.yaml", "--wait", "--wait-for-jobs")
+    assert_plan(5000)
+
+
 def without_a_quorum_callers_get_the_reason_and_upgrades_pass() -> None:
     key = holdfast("key", "create", "app", "--tenant=acme").strip()
     url = find_gateways()
@@ -206,7 +212,21 @@ def doctor_reads_closed_gateways_that_have_their_own_certificate() -> None:
     (FOLDER / "gateway.toml").write_text(f'{GATEWAY_CONFIG}tls.ca = "/etc/holdfast/tls/ca.pem"\n')
     helm(*UPGRADE, "--install", "--wait", "--set=gateway.certificate=callers", "--set-file=gateway.config=gateway.toml")
     wait_until("doctor finds no problem", lambda: holdfast("doctor"))
-    assert_plan(4000)
+    assert_plan(5000)
+
+
+def a_reinstallation_fails_until_its_plan_is_published() -> None:
+    install = (*UPGRADE, "--install", "--set-file=plan=plan.yaml", "--set=gateway.replicas=0", "--timeout=9m")
+    holdfast("plan", "apply", "-", stdin=write_plan(6000))
+    helm("uninstall", "holdfast", "--wait", "--cascade=foreground")
+    wanted = write_plan(7000)
+    for hook in ("post-install", "pre-upgrade"):
+        done = attempt("helm", "--namespace", NAMESPACE, *install, cwd=FOLDER)
+        assert done.returncode != 0 and hook in done.stderr and "has changed the plan" in done.stdout + done.stderr, done
+    assert_plan(6000)
+
+    holdfast("plan", "apply", "-", stdin=wanted)
+    helm(*install)
     kubectl("delete", "namespace", NAMESPACE)
 
 
@@ -216,6 +236,8 @@ SCENARIOS = [
     a_gateway_that_an_update_has_broken_recovers_when_its_pod_is_deleted,
     values_that_would_stop_a_pod_change_nothing,
     the_chart_never_replaces_the_plan_of_a_person,
+    after_a_merge_the_value_changes_the_plan_again,
     without_a_quorum_callers_get_the_reason_and_upgrades_pass,
     doctor_reads_closed_gateways_that_have_their_own_certificate,
+    a_reinstallation_fails_until_its_plan_is_published,
 ]

@@ -39,7 +39,8 @@ spec:
 {{- end }}
 
 {{/* A job that must succeed before Helm changes anything, and its files:
-(dict "root" . "component" NAME "weight" ORDER "like" POD_TEMPLATE "files" (dict NAME TEXT) "commands" (dict CONTAINER ARGS)). */}}
+(dict "root" . "component" NAME "weight" ORDER "like" POD_TEMPLATE "files" (dict NAME TEXT) "commands" (dict CONTAINER ARGS)).
+With "reinstalls", an installation runs it last, and a failed job stays. */}}
 {{- define "holdfast.hook" -}}
 {{- $name := include "holdfast.job-name" (dict "root" .root "suffix" .component) }}
 {{- if not (include "holdfast.sees-cluster" .root) }}
@@ -48,6 +49,7 @@ spec:
   {{- $name = include "holdfast.job-name" (dict "root" .root "suffix" (printf "%s-%s" .component $digest)) }}
 {{- end }}
 {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- if .reinstalls }}{{ $_ := set $hook "helm.sh/hook" "post-install,pre-upgrade" }}{{ end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -66,9 +68,14 @@ metadata:
     helm.sh/hook-weight: {{ quote .weight }}
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  backoffLimit: 0
   activeDeadlineSeconds: 900
+  {{- if .reinstalls }}
+  # A try fails if the plan's ordinary job publishes at the same moment.
+  backoffLimit: 2
+  {{- else }}
+  backoffLimit: 0
   ttlSecondsAfterFinished: 3600
+  {{- end }}
   template: {{- include "holdfast.job-pod" (set (set . "config" $name) "restart" "Never") | nindent 4 }}
 {{- end }}
 
@@ -83,6 +90,18 @@ spec:
   {{- if not (kindIs "string" .) }}{{ fail "plan must be a text or false. Write `plan: |` above it, or use --set-file plan=plan.yaml." }}{{ end }}
   {{- if not (include "holdfast.is-0.8-or-later" $) }}{{ fail "the value plan needs an image of 0.8.0 or later" }}{{ end }}
   {{- . }}
+{{- end }}
+{{- end }}
+
+{{/* Not empty for an installation over kept volumes, which may hold another plan. Its failed job keeps this so for the next upgrades,
+because the plan's digest is recorded by then. A restore has no nodes to ask. */}}
+{{- define "holdfast.reinstalls" -}}
+{{- if not (.Values.backups | default dict).restore }}
+  {{- $job := lookup "batch/v1" "Job" .Release.Namespace (include "holdfast.job-name" (dict "root" . "suffix" "change-plan")) }}
+  {{- if dig "metadata" "annotations" "helm.sh/hook" "" $job | contains "post-install" }}true{{ end }}
+  {{- range until (ternary (int .Values.nodes.replicas) 0 .Release.IsInstall) }}
+    {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" (include "holdfast.name" $) .) }}true{{ end }}
+  {{- end }}
 {{- end }}
 {{- end }}
 

@@ -42,3 +42,33 @@
 {{- fail "gateway.serviceAccount.annotations need create: true. Annotate an existing account with kubectl." }}
 {{- end }}
 {{- end }}
+
+{{/* The keys of each map in values.yaml that takes no others. A template cannot read that file, so a test compares the two.
+`global` and `enabled` come from a parent chart. */}}
+{{- define "holdfast.known-values" -}}
+{{- $pods := "replicas, storage, resources, config, extraEnv, extraEnvFrom, extraVolumes, extraVolumeMounts, podLabels, podAnnotations" }}
+{{- $placement := "nodeSelector, tolerations, affinity, topologySpreadConstraints, priorityClassName" }}
+"": [image, cluster, plan, preflight, jobs, nodes, backups, tls, gateway, metrics, global, enabled]
+image.: [repository, tag, version, pullPolicy, pullSecrets]
+jobs.: [resources, podLabels, podAnnotations]
+nodes.: [{{ $pods }}, {{ $placement }}, ids, updateStrategy]
+nodes.storage.: [size, class]
+backups.: [volume, restore, survivor]
+tls.: [secret, crl, cluster]
+gateway.: [{{ $pods }}, {{ $placement }}, keepDeployment, podManagementPolicy, readyDuringOutage, secret, serviceAccount, certificate]
+gateway.storage.: [size, class]
+metrics.: [podMonitor, labels, secret, gatewayTlsConfig]
+{{- end }}
+
+{{/* A line for each unknown key: (dict "path" PREFIX "values" MAP). It is no error, since such a key may hold a YAML anchor. */}}
+{{- define "holdfast.warn-of-unknown-values" -}}
+{{- with $known := get (include "holdfast.known-values" . | fromYaml) .path }}
+  {{- range $key, $value := $.values }}
+    {{- if not (or (has $key $known) (hasPrefix "x-" $key)) }}
+WARNING: the chart has no value {{ $.path }}{{ $key }}, and ignores it. Check the spelling.
+    {{- else if kindIs "map" $value }}
+      {{- include "holdfast.warn-of-unknown-values" (dict "path" (printf "%s%s." $.path $key) "values" $value) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
