@@ -10,7 +10,7 @@ pub async fn publish(
     client: &Client,
     expected_generation: Option<u64>,
     actor: &str,
-    finish: fn(&str) -> String,
+    finish: impl Fn(&str) -> String,
 ) -> Result<v1::PublishResponse, CallError> {
     let published = client.publish_plan(&finish(PLAN), expected_generation, false, actor).await;
     // An earlier release may have founded the cluster. A new cluster has its rules version only after its first
