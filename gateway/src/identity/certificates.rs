@@ -38,9 +38,16 @@ impl OwnCertificates {
 }
 
 impl GatewayConfig {
-    /// Why a gateway could not start with its certificates.
+    /// Why a gateway could not start with its certificates, or why nodes with the same authorities would refuse it.
     #[doc(hidden)]
     pub fn find_certificate_problem(&self) -> Option<ConfigProblem> {
-        OwnCertificates::open(self).err()
+        match OwnCertificates::open(self) {
+            Ok(own) => own.ledger?.has_unknown_issuer().then(|| {
+                let problem = "no authority in ledger.ca has signed it; make it with the nodes' authority, or, if the nodes \
+                               trust a second one, add that to ledger.ca";
+                ConfigProblem::new("ledger.cert", problem.to_owned())
+            }),
+            Err(problem) => Some(problem),
+        }
     }
 }

@@ -163,6 +163,14 @@ impl Certificates {
         self.current().holder.clone()
     }
 
+    /// Whether this program has a certificate that none of its authorities has signed.
+    #[doc(hidden)]
+    pub fn has_unknown_issuer(&self) -> bool {
+        let current = self.current();
+        let algorithms = provider().signature_verification_algorithms;
+        current.own.as_ref().is_some_and(|own| !is_signed(&own.cert, &current.roots, &algorithms))
+    }
+
     pub(crate) fn count_refused(&self) {
         self.0.refused.fetch_add(1, Ordering::Relaxed);
     }
