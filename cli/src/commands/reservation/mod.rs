@@ -85,8 +85,37 @@ pub async fn show_receipt(settings: &Settings, client: &Client, revision: u64, r
     settings.output.show(&json::Receipt::of(revision, &receipt), || receipt_text(&receipt, &money))
 }
 
-/// Whether this gateway has started the reservation: its operation ids are `NAME/ID`.
+/// The gateway that has started a reservation. Its operation ids are `NAME/ID`, or `NAME/ID/DIGEST` for a request with an
+/// idempotency key.
+pub fn find_gateway(receipt: &v1::Receipt) -> Option<&str> {
+    let (gateway, _) = receipt.operation.as_deref()?.split_once(&format!("/{}", receipt.id))?;
+    Some(gateway)
+}
+
+/// Whether this gateway has started the reservation. People's own gateways may put any text after `NAME/`.
 pub fn is_run_by(receipt: &v1::Receipt, gateway: &GatewayName) -> bool {
     let rest = receipt.operation.as_ref().and_then(|operation| operation.strip_prefix(gateway.as_str()));
     rest.is_some_and(|rest| rest.starts_with('/'))
+        && find_gateway(receipt).is_none_or(|name| name == gateway.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_gateway_is_found_also_with_a_digest_or_a_slash_in_its_name() {
+        for (operation, gateway, is_of_eu) in [
+            ("eu/01M", Some("eu"), true),
+            ("eu/01M/f00d", Some("eu"), true),
+            ("eu/west/01M", Some("eu/west"), false),
+            ("eu/job-7", None, true),
+        ] {
+            let receipt =
+                v1::Receipt { id: "01M".into(), operation: Some(operation.into()), ..Default::default() };
+            assert_eq!(find_gateway(&receipt), gateway);
+            assert_eq!(is_run_by(&receipt, &"eu".parse().unwrap()), is_of_eu, "{operation}");
+        }
+    }
 }

@@ -10,6 +10,7 @@ use super::findings::Findings;
 use super::findings::Level::{self, Problem, Unchecked, Warning};
 use crate::calls;
 use crate::commands::labels::if_there;
+use crate::commands::reservation::find_gateway;
 use crate::failure::Outcome;
 use crate::output::group_digits;
 use crate::settings::Settings;
@@ -195,11 +196,6 @@ fn check_slots(
     let text =
         format!("{title} is full. Lost requests hold {lost} of the limit's {} slots in use.", lost + alive);
     findings.add(if alive == 0 { Problem } else { Warning }, text, &advice);
-}
-
-/// The gateway that has started a reservation. Its operation ids are `NAME/ID`.
-fn find_gateway(receipt: &v1::Receipt) -> Option<&str> {
-    receipt.operation.as_deref()?.strip_suffix(receipt.id.as_str())?.strip_suffix('/')
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use holdfast_proto::v1;
 use super::{decode_receipt, has_ended};
 use crate::calls;
 use crate::commands::corrections::CALLS_AT_ONCE;
-use crate::commands::reservation::is_run_by;
+use crate::commands::reservation::{find_gateway, is_run_by};
 use crate::failure::Outcome;
 
 /// The registry's space for batches and background responses. node/FORMATS.md describes its keys.
@@ -26,10 +26,6 @@ pub async fn find_other_spelling(client: &Client, gateway: &GatewayName) -> Outc
     let is_alike = |name: &str| name != gateway.as_str() && name.eq_ignore_ascii_case(gateway.as_str());
     let receipts = list_open(client, None, |receipt| find_gateway(receipt).is_some_and(is_alike)).await?;
     Ok(receipts.first().and_then(find_gateway).map(str::to_owned))
-}
-
-fn find_gateway(receipt: &v1::Receipt) -> Option<&str> {
-    receipt.operation.as_ref()?.rsplit_once('/').map(|(gateway, _)| gateway)
 }
 
 async fn list_open(
