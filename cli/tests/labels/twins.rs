@@ -202,4 +202,9 @@ fn a_plan_warns_of_a_limit_or_model_in_another_case_and_of_every_freeze_that_it_
     has(&warnings, "\"LARGE\" misses the model \"large\"");
     assert_eq!(warnings.matches("`holdfast route freeze talk").count(), 8);
     company.fails("route freeze talk --tenant lab --region EU --reason test", 2, "differs from \"eu\"");
+    let freeze = |region| {
+        company.run(&format!("route freeze talk --tenant lab --region {region} --reason test")).stderr
+    };
+    has(&freeze("ue"), "does not name the region \"ue\"");
+    assert_eq!(freeze("eu"), "");
 }

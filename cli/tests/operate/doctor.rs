@@ -387,6 +387,7 @@ fn doctor_finds_what_stops_all_requests_and_usage_list_finds_their_errors() {
     std::fs::write(folder.join("secret"), "a-text-that-all-gateways-share").unwrap();
     let settings = format!(
         "dev_identity = true\nupstream.name = \"gpu\"\nupstream.models = [\"large\"]\nupstream.ids_secret_file = \"secret\"\n\
+         upstream.tenant_key_files.own = \"secret\"\n\
          upstream.identity = {{ source = \"azure-workload\", tenant_id = \"t\", client_id = \"c\", token_file = \"secret\", \
          endpoint = \"http://{}\" }}\n",
         cloud.address()
@@ -410,6 +411,9 @@ fn doctor_finds_what_stops_all_requests_and_usage_list_finds_their_errors() {
     ask("adjust rate --grant 1000 --reason test").document();
     let failure = send(&gateway);
     assert!(failure.contains("has no credential"), "{failure}");
+    let with_own_key = [("x-tenant", "own"), headers[1]];
+    let failure = http::send(&gateway.port.address(), "POST", "/v1/chat/completions", &with_own_key, chat);
+    assert!(failure.body.contains("cannot be reached"), "{}", failure.body);
     let astray = Gateway::start(folder, "astray", "127.0.0.1", node.address(), "dev_identity = true\n");
     eventually("it listens", || {
         std::net::TcpStream::connect(astray.port.address()).map_err(|error| error.to_string())

@@ -26,8 +26,22 @@ pub fn warn_of_amount(plan: &Plan, subject: &LineageId) -> Option<String> {
     ))
 }
 
-/// A warning if the plan does not know the model of a freeze, so that a typo would go unnoticed.
+/// A warning if the plan does not know the model or the region of a freeze, so that a typo would go unnoticed.
 pub fn warn_of_freeze(plan: &Plan, scope: &FreezeScope) -> Option<String> {
+    let warnings = [warn_of_frozen_model(plan, scope), warn_of_frozen_region(plan, scope)];
+    warnings.into_iter().flatten().reduce(|first, second| format!("{first}. Also, {second}"))
+}
+
+fn warn_of_frozen_region(plan: &Plan, scope: &FreezeScope) -> Option<String> {
+    let region = scope.region.as_ref()?.as_str();
+    let of_routes = plan.routes.iter().flat_map(|route| &route.matches.region);
+    let of_limits = plan.limits.iter().flat_map(|limit| &limit.matches.region);
+    of_routes.chain(of_limits).all(|known| known != region).then(|| {
+        format!("the plan does not name the region {region:?}; check that the gateways' `region` has exactly this spelling")
+    })
+}
+
+fn warn_of_frozen_model(plan: &Plan, scope: &FreezeScope) -> Option<String> {
     let model = scope.model.as_ref()?.as_str();
     let is_listed = plan.prices.as_ref().is_some_and(|prices| prices.models.contains_key(model));
     let has_listed_name = list_freeze_scopes(Some(plan), scope).len() > 1;

@@ -34,9 +34,9 @@ async fn process_body<T: Send + 'static>(
 }
 
 impl Upstream {
-    /// Whether its identity has no valid credential now.
-    pub(crate) fn lacks_credential(&self) -> bool {
-        self.identity().is_some_and(|identity| identity.credential().is_err())
+    /// Whether the tenant's requests need the identity, and that has no valid credential now.
+    pub(crate) fn lacks_credential(&self, tenant: &TenantId) -> bool {
+        !self.has_key_of(tenant) && self.identity().is_some_and(|identity| identity.credential().is_err())
     }
 
     /// Starts its identity, unless one of the `others` has an equal one.

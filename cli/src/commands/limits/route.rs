@@ -68,7 +68,8 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their labels",
         )
     };
-    let plan = if scope.model.is_some() { calls::read_plan_if_allowed(&client).await? } else { None };
+    let needs_plan = scope.model.is_some() || scope.region.is_some();
+    let plan = if needs_plan { calls::read_plan_if_allowed(&client).await? } else { None };
     let mut result = json::Changed::of(false, 0);
     let mut text = String::new();
     // A model may have another name in the plan's prices, so one command can affect several freezes.

@@ -173,7 +173,8 @@ async fn for_each_name(call: &Call, freeze: Freeze) -> Result<Vec<Freeze>, Probl
 
 pub(super) async fn freeze(call: &Call, body: NewFreeze) -> Answer<Changed> {
     let (freeze, client) = read_freeze(call, body)?;
-    let plan = if freeze.scope.model.is_some() { call.plan().await? } else { None };
+    let needs_plan = freeze.scope.model.is_some() || freeze.scope.region.is_some();
+    let plan = if needs_plan { call.plan().await? } else { None };
     let warning = plan.and_then(|(_, plan)| effects::warn_of_freeze(&plan, &freeze.scope));
     let mut result = Changed::of(false, 0);
     for freeze in for_each_name(call, freeze).await? {

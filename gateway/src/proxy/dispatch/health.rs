@@ -26,7 +26,7 @@ pub(super) fn record_health(relay: &Relay<'_>, upstream: &Upstream, result: &Att
     let label = match (result.outcome, result.last.outcome()) {
         // A problem with one tenant's own key or account says nothing about the upstream.
         (Outcome::Failed(label), _) if has_own_key && is_of_account(label) => return,
-        (Outcome::Failed(_), _) if status == 0 && upstream.lacks_credential() => "no_credential",
+        (Outcome::Failed(_), _) if status == 0 && upstream.lacks_credential(relay.tenant) => "no_credential",
         (Outcome::Failed(label) | Outcome::Declined(label @ "late"), _) => label,
         (Outcome::Declined(label), _) if status == 403 && !has_own_key => label,
         (_, "hung_up") if has_hung => "late",

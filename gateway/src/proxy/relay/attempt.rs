@@ -184,7 +184,7 @@ impl Relay<'_> {
                 self.log_span().in_scope(|| {
                     tracing::warn!(upstream = upstream.label(), why, "the upstream cannot be reached")
                 });
-                let cause = if upstream.lacks_credential() {
+                let cause = if upstream.lacks_credential(self.tenant) {
                     "the gateway has no credential for it"
                 } else {
                     "it cannot be reached"
