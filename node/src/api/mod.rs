@@ -86,6 +86,8 @@ pub(crate) struct Context {
     /// Gateways that follow events.
     pub(crate) gateways: Arc<Gateways>,
     pub(crate) tunnels: Tunnels,
+    /// Held while a search for twins reads one part of a table.
+    pub(crate) twin_turn: tokio::sync::Mutex<()>,
     /// Counts and problems of deliveries to webhooks.
     pub(crate) deliveries: Arc<Deliveries>,
     pub(crate) signer: Signer,

@@ -179,6 +179,7 @@ impl Running {
             shares,
             gateways: Arc::default(),
             tunnels: crate::api::Tunnels::default(),
+            twin_turn: tokio::sync::Mutex::default(),
             deliveries: Arc::default(),
             signer: Signer::new(shard_key_path(config)),
             backups: Backups::new(node.inner.shared.disk.wrap(data.disk()), config.storage.free_bytes_min),

@@ -50,6 +50,8 @@ pub(super) struct Names<'a> {
     pub(super) labels: Option<&'a Labels>,
     /// More labels. A lineage could give its own as [`Labels`] only by a copy.
     pub(super) labels_of: Option<&'a LineageId>,
+    /// Leaves out the values of labels that look like a program's ids.
+    pub(super) skips_generated_ids: bool,
 }
 
 impl<'a> Names<'a> {
@@ -80,6 +82,7 @@ impl<'a> Names<'a> {
             limit: Some(lineage.limit.as_str()),
             labels: None,
             labels_of: Some(lineage),
+            skips_generated_ids: false,
         }
     }
 
@@ -97,7 +100,9 @@ impl<'a> Names<'a> {
         let labels = self.labels.into_iter().flat_map(Labels::iter);
         let values = labels
             .chain(self.labels_of.into_iter().flat_map(LineageId::each_label))
-            .filter(|(label, _)| *label != KEY)
+            .filter(move |(label, text)| {
+                *label != KEY && !(self.skips_generated_ids && is_generated_id(text))
+            })
             .map(|(label, text)| Name { kind: NameKind::LabelValue, text, label });
         names.chain(values)
     }
@@ -165,6 +170,8 @@ pub(super) struct Comparison {
     spelling: Spelling,
     /// By the result of [`fold`].
     candidates: HashMap<String, Vec<Candidate>>,
+    /// A bit for each ASCII character with which a key of `candidates` ends.
+    endings: u128,
     /// For each kind, how many candidates are not known yet.
     unknown: [usize; KINDS],
     /// Whether the act sets a freeze. An operator's earlier typo must not prevent that.
@@ -173,8 +180,13 @@ pub(super) struct Comparison {
 
 impl Comparison {
     pub(super) fn new(subjects: &[Names<'_>], spelling: Spelling) -> Self {
-        let mut comparison =
-            Comparison { spelling, candidates: HashMap::new(), unknown: [0; KINDS], is_freeze: false };
+        let mut comparison = Comparison {
+            spelling,
+            candidates: HashMap::new(),
+            endings: 0,
+            unknown: [0; KINDS],
+            is_freeze: false,
+        };
         for (subject, names) in (0..).zip(subjects) {
             for name in names.list() {
                 comparison.add(subject, name, names.tenant);
@@ -186,7 +198,9 @@ impl Comparison {
     fn add(&mut self, subject: u32, name: Name<'_>, tenant: Option<&str>) {
         let Name { kind, text, label } = name;
         let spelling = self.spelling;
-        let group = self.candidates.entry(fold(text).into_owned()).or_default();
+        let folded = fold(text);
+        self.endings |= find_ending(&folded).unwrap_or(0);
+        let group = self.candidates.entry(folded.into_owned()).or_default();
         let is_repeated = group
             .iter()
             .any(|earlier| earlier.is_comparable(name, tenant) && earlier.is_same(text, spelling));
@@ -232,7 +246,9 @@ impl Comparison {
     fn compare_row(&mut self, row: Names<'_>, may_be_shown: bool, is_visible: impl Fn() -> bool) {
         for name in row.list() {
             let Name { kind, text, .. } = name;
-            if self.unknown[kind as usize] == 0 {
+            if self.unknown[kind as usize] == 0
+                || find_ending(text).is_some_and(|bit| self.endings & bit == 0)
+            {
                 continue;
             }
             let Some(group) = self.candidates.get_mut(&*fold(text)) else { continue };
@@ -265,6 +281,21 @@ impl Comparison {
             })
             .collect()
     }
+}
+
+/// Whether a text is long, and has digits but no blank character, as a UUID or a ULID.
+fn is_generated_id(text: &str) -> bool {
+    const BYTES_MIN: usize = 20;
+    text.len() >= BYTES_MIN
+        && text.bytes().all(|byte| byte.is_ascii_graphic())
+        && text.bytes().any(|byte| byte.is_ascii_digit())
+}
+
+/// The bit of the last character, if it is visible ASCII. [`fold`] keeps such a character at the end, so most names of
+/// a table need not be folded and hashed.
+fn find_ending(name: &str) -> Option<u128> {
+    let last = name.as_bytes().last()?;
+    last.is_ascii_graphic().then(|| 1 << last.to_ascii_lowercase())
 }
 
 /// White space, or one of Unicode's default ignorable code points.
@@ -329,6 +360,8 @@ mod tests {
             (AsGiven, "zoë m", vec![user("web", "ZOË\u{a0}M")], true),
             (AsGiven, "b\u{200b}o", vec![user("web", "bo")], true),
             (AsGiven, "bo", vec![user("web", "Bo"), user("web", "bo")], false),
+            (AsGiven, "bo ", vec![user("web", "BO")], true),
+            (AsGiven, "bo", vec![user("web", "bo\u{200b}")], true),
             (AsGiven, "zoe\u{308}", vec![user("web", "zoë")], true),
             (AsGiven, "bo", vec![user("lab", "Bo")], false),
             (AsGiven, "bo", vec![user("web", "bob")], false),
@@ -341,6 +374,17 @@ mod tests {
                 comparison.compare(*row, || true);
             }
             assert_eq!(comparison.into_twins().len(), usize::from(is_twin), "{name:?} and {known:?}");
+        }
+    }
+
+    #[test]
+    fn a_generated_id_needs_no_search() {
+        for (run, needs_search) in
+            [("01MB507G97H5H3JGBQNNGTCD9V", false), ("01MB507G97H5H 3JGBQNNGTCD9V", true), ("r1", true)]
+        {
+            let labels = Labels::new([("run", run)]).ok();
+            let names = Names { labels: labels.as_ref(), skips_generated_ids: true, ..Names::default() };
+            assert_eq!(!Comparison::new(&[names], Spelling::AsGiven).knows_all(), needs_search, "{run}");
         }
     }
 

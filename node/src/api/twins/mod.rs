@@ -34,7 +34,10 @@ impl Context {
         let names = match command.plain() {
             Command::Freeze(freeze) => self.omit_priced_model(Names::from_freeze(&freeze.scope, labels)),
             Command::Unfreeze(lift) => self.omit_priced_model(Names::from_freeze(&lift.scope, labels)),
-            Command::SetAmount(set) => Names::from_lineage(&set.subject),
+            // A program may set a budget for each new run. A search for each new id would read the whole book.
+            Command::SetAmount(set) => {
+                Names { skips_generated_ids: set.amount.is_some(), ..Names::from_lineage(&set.subject) }
+            }
             Command::Adjust(adjust) if !is_reported_usage(adjust) => {
                 adjusted = LineageId::new(&adjust.lineage, labels);
                 Names::from_lineage(&adjusted)
@@ -132,20 +135,24 @@ impl Context {
         comparison.into_twins()
     }
 
-    /// Reads a table until all names are known. It takes no turn among the searches, since a freeze must not wait.
+    /// Reads a table until all names are known.
+    ///
+    /// Acts take turns, so the thread serves its connections after each part, however many acts come at once. A freeze
+    /// must not wait, and takes no turn.
     async fn scan_for_twins<P: Send>(&self, comparison: &mut Comparison, read: ReadPart<P>) {
         let mut position = None;
         for _ in 0..TWIN_LOOKS_MAX {
             if comparison.knows_all() {
                 return;
             }
+            let _turn = if comparison.is_freeze { None } else { Some(self.twin_turn.lock().await) };
             position = self.read_with_permissions(|permissions, book| {
                 read(comparison, permissions, book, position.take())
             });
+            tokio::task::yield_now().await;
             if position.is_none() {
                 return;
             }
-            tokio::task::yield_now().await;
         }
     }
 
