@@ -41,6 +41,20 @@ fn an_installer_replaces_only_its_own_plan() {
     node.ask_text(&["plan", "rollback"]);
     assert_eq!(init(8, &[]).document()["changed"], false);
     assert!(active().contains("amount: 6"));
+
+    let previous = folder.path().join("previous.yaml");
+    for (text, is_replaced) in [("no plan".to_owned(), false), (plan(7), false), (plan(6), true)] {
+        std::fs::write(&previous, text).unwrap();
+        assert_eq!(init(8, &["--replaces", previous.to_str().unwrap()]).document()["changed"], is_replaced);
+    }
+
+    let saved = active();
+    for amount in [9, 10] {
+        node.ask_text(&["limit", "set", "rate", &amount.to_string(), "--tenant", "acme"]);
+        assert_eq!(init(amount, &[]).document()["changed"], true);
+    }
+    node.publish(folder.path(), &saved);
+    assert_eq!(init(10, &[]).document()["changed"], false);
 }
 
 #[test]
@@ -50,8 +64,12 @@ fn a_command_names_the_endpoint_that_it_cannot_reach_if_the_others_wait_for_a_cl
     let leader = HeldPort::any().unwrap();
     let mut add = program();
     add.args(["member", "add", "2", "--peer", waiting.address(), "--deadline", "2s", "--endpoints"]);
-    let answer = Answer::of(add.arg(format!("{},{}", leader.address(), waiting.address())).output().unwrap());
-    assert!(answer.stderr.contains(&format!("came from {}", leader.address())), "{}", answer.stderr);
+    add.arg(format!("{},{}", leader.address(), waiting.address()));
+    // On a busy machine, the deadline may end during an attempt. The outcome is then unknown.
+    eventually("it names the endpoint", || {
+        let said = Answer::of(add.output().unwrap()).stderr;
+        if said.contains(&format!("came from {}", leader.address())) { Ok(()) } else { Err(said) }
+    });
 }
 
 #[test]
@@ -149,12 +167,20 @@ fn a_check_can_open_the_certificates() {
     let run = |line: &str| Answer::of(program().args(line.split(' ')).current_dir(&folder).output().unwrap());
     run("cert authority --cluster holdfast");
     run("cert node 1 --address 127.0.0.1");
+    std::fs::create_dir(folder.path().join("other")).unwrap();
+    run("cert authority --cluster holdfast --dir other");
+    run("cert gateway a --address 127.0.0.1");
     let files = "--set=tls.ca=ca.pem --set=tls.cert=node-1.pem --set=tls.key=node-1.key";
     for (command, code) in [
         ("serve --set=node_id=1", 0),
         ("serve --set=node_id=2", 1),
         ("gateway --set=tls.crl=ca.crl", 0),
         ("gateway --set=tls.crl=missing", 1),
+        ("gateway --set=ledger.ca=ca.pem --set=ledger.cert=gateway-a.pem --set=ledger.key=gateway-a.key", 0),
+        (
+            "gateway --set=ledger.ca=other/ca.pem --set=ledger.cert=gateway-a.pem --set=ledger.key=gateway-a.key",
+            1,
+        ),
     ] {
         assert_eq!(run(&format!("{command} --check {files}")).code, 0, "{command}");
         let answer = run(&format!("{command} --check --certificates {files}"));

@@ -25,7 +25,13 @@ pub(super) async fn live() -> &'static str {
 /// With `during_outage=true`, it stays ready without the ledger, so that callers get a refusal with its reason. A gateway that
 /// has never heard from the ledger is still not ready, so an update with wrong settings stops at the first gateway.
 pub(super) async fn ready(State(api): State<Arc<JsonApi>>, RawQuery(query): RawQuery) -> Response {
-    let stays_ready = query.is_some_and(|query| query.split('&').any(|pair| pair == "during_outage=true"));
+    let pairs = query.iter().flat_map(|query| query.split('&'));
+    let values = Vec::from_iter(pairs.filter_map(|pair| pair.strip_prefix("during_outage=")));
+    let stays_ready = match values[..] {
+        [] | ["false"] => false,
+        ["true"] => true,
+        _ => return (StatusCode::BAD_REQUEST, "give during_outage once, as true or false\n").into_response(),
+    };
     let has_heard_ledger = api.client.clock_ahead_ms().is_some();
     let refusal = api.breaker.outage().and_then(OutageCause::operator_message);
     let outage_text = refusal.unwrap_or("the ledger is out of reach");

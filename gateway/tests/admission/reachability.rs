@@ -63,6 +63,10 @@ async fn an_idle_gateway_notices_a_silent_ledger() {
     until_readyz(&gateway, 503, "the ledger is out of reach").await;
     let lenient = gateway.get("/readyz?during_outage=true", &[]).await;
     assert!(lenient.status == 200 && lenient.text.contains("requests are refused"), "{}", lenient.text);
+    assert_eq!(gateway.get("/readyz?during_outage=yes", &[]).await.status, 400);
+    let newcomer = world.launch(world.config("b", adjust)).await;
+    until_readyz(&newcomer, 503, "").await;
+    assert_eq!(newcomer.get("/readyz?during_outage=true", &[]).await.status, 503);
     relay.resume();
     until_readyz(&gateway, 200, "ok\n").await;
 }

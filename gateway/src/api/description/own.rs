@@ -93,6 +93,7 @@ pub(super) fn describe(all: &mut Description) {
         .parameters("query", "during_outage")
         .set("security", json!([]))
         .answer("200", "They should; a second line says if the ledger is out of reach", "text/plain", text)
+        .answer("400", "The parameter has a wrong value", "text/plain", text)
         .answer("503", "They should not; the text says why", "text/plain", text);
     all.add("metrics", "GET /metrics", "Metrics for Prometheus").set("security", json!([])).answer(
         "200",
