@@ -218,9 +218,10 @@ pub async fn read_active_plan(client: &Client) -> Outcome<Plan> {
 /// Reads the active plan, and the document that it was parsed from.
 pub async fn read_active_plan_with_document(client: &Client) -> Outcome<(Plan, String)> {
     let answer = client.plan(None).await.map_err(|error| failure("reading the plan", error))?;
-    let plan = Plan::parse(&answer.document)
+    let parsed = holdfast_ledger::plan::ParsedPlan::parse(&answer.document)
         .map_err(|_| Failure::failed("this version of the program cannot read the active plan"))?;
-    Ok((plan, answer.document))
+    crate::show::unit_name::remember(parsed.extension().wording.unit_name.clone());
+    Ok((Plan::clone(parsed.plan()), answer.document))
 }
 
 /// Reads the active plan. `None`: the caller may not read it. That is true of a tenant's members and leads.

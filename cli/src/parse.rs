@@ -117,6 +117,8 @@ fn remove_digit_spaces(text: &str) -> String {
 pub struct UnitAmount {
     /// The unit.
     pub unit: Unit,
+    /// The typed name, if it is no built-in one. It must then be the plan's name for tokens.
+    pub unit_name: Option<String>,
     /// The amount.
     pub amount: Amount,
 }
@@ -126,14 +128,18 @@ pub fn unit_amount(text: &str) -> Result<UnitAmount, String> {
     let (unit, amount) = text
         .split_once('=')
         .ok_or_else(|| format!("{text:?} is not UNIT=AMOUNT, for example tokens=1200"))?;
-    let unit = unit.parse::<Unit>().map_err(|e| format!("the unit {e}"))?;
+    let (unit, unit_name) = match unit.parse::<Unit>() {
+        Ok(unit) => (unit, None),
+        Err(_) if holdfast_ledger::plan::Wording::is_unit_name(unit) => (Unit::Tokens, Some(unit.to_owned())),
+        Err(error) => return Err(format!("the unit {error}")),
+    };
     let amount = match unit {
         Unit::Micros => self::amount(amount)?,
         Unit::Requests | Unit::Tokens | Unit::Slots => {
             Amount::Number(whole_number(&remove_digit_spaces(amount))?)
         }
     };
-    Ok(UnitAmount { unit, amount })
+    Ok(UnitAmount { unit, unit_name, amount })
 }
 
 /// Reads a whole number of at most 64 bits.
@@ -147,6 +153,12 @@ pub fn whole_number(text: &str) -> Result<u64, String> {
 pub fn amounts(parts: &[UnitAmount], currency: Option<&str>) -> Result<Amounts, String> {
     let mut amounts = Amounts::NONE;
     for part in parts {
+        let tokens = crate::show::unit_name::of_tokens();
+        if let Some(typed) = part.unit_name.as_ref().filter(|typed| *typed != tokens) {
+            return Err(format!(
+                "the unit {typed:?} is unknown; the plan has requests, {tokens}, slots and micros"
+            ));
+        }
         if amounts.get(part.unit).is_some() {
             return Err(format!("{} is given twice", part.unit));
         }
@@ -194,12 +206,13 @@ mod tests {
 
     #[test]
     fn amounts_name_what_is_wrong() {
-        let tokens = |amount| UnitAmount { unit: Unit::Tokens, amount: Amount::Number(amount) };
+        let tokens =
+            |amount| UnitAmount { unit: Unit::Tokens, unit_name: None, amount: Amount::Number(amount) };
         assert_eq!(unit_amount("tokens=1_200").unwrap(), tokens(1_200));
         assert_eq!(unit_amount("tokens=18446744073709551615").unwrap(), tokens(u64::MAX));
         for (text, part) in [
             ("tokens", "UNIT=AMOUNT"),
-            ("coins=1", "coins"),
+            ("Coins=1", "Coins"),
             ("tokens=-1", "whole number"),
             ("tokens=1.5", "whole number"),
             ("tokens=18446744073709551616", "whole number"),

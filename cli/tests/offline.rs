@@ -69,7 +69,7 @@ fn wrong_usage_is_exit_code_2_and_says_nothing_on_stdout() {
         (&["status", "--json", "-w", "table"], "--json"),
         (&["reserve", "acme"], "--route"),
         (&["reserve", "acme", "--route", "r", "--amount", "tokens"], "tokens"),
-        (&["reserve", "acme", "--route", "r", "--amount", "coins=1"], "coins"),
+        (&["reserve", "acme", "--route", "r", "--amount", "Coins=1"], "Coins"),
         (&["reserve", "acme", "--route", "r", "--amount", "tokens=-1"], "-1"),
         (
             &["reserve", "acme", "--route", "r", "--amount", "tokens=18446744073709551616"],

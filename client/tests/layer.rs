@@ -81,6 +81,43 @@ async fn what_a_response_says_is_settled() {
 }
 
 #[tokio::test]
+async fn free_responses_cost_only_what_the_handler_states() {
+    use axum::http::StatusCode;
+    async fn fail_late(Extension(meter): Extension<Meter>) -> StatusCode {
+        meter.used_units(2.5);
+        StatusCode::BAD_GATEWAY
+    }
+    async fn crash() {
+        panic!("the handler has a bug")
+    }
+    let mut member = Fake::spawn().await;
+    let limits = ReserveLayer::new(&client(&[&member.address]), |_| {
+        Some(holdfast_client::Request::new("acme", "http").units(30))
+    });
+    let service = Router::new()
+        .route("/fine", get(|| async { "done" }))
+        .route("/late", get(fail_late))
+        .route("/crash", get(crash))
+        .route("/grpc", get(|| async { [("grpc-status", "5")] }))
+        .layer(limits.free(|status| status >= 400));
+    for (path, wanted) in [
+        ("/fine", (0, true)),
+        ("/missing", (0, false)),
+        ("/late", (3, false)),
+        ("/crash", (0, false)),
+        ("/grpc", (0, false)),
+    ] {
+        let answering = ask(&service, path);
+        member.next().await.answer().await;
+        let settle = member.next().await;
+        let (units, is_estimate) = settled(&settle);
+        assert_eq!((units.unwrap_or(0), is_estimate), wanted, "{path}");
+        settle.answer().await;
+        assert_eq!(answering.await.is_err(), path == "/crash");
+    }
+}
+
+#[tokio::test]
 async fn a_stream_is_settled_when_it_ends_fails_or_is_dropped() {
     let mut member = Fake::spawn().await;
     // Each part of the path is a part of the stream: its usage so far, or an error.

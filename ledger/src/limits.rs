@@ -319,6 +319,12 @@ pub const PLAN_HINTS_MAX: usize = 100;
 /// Most patterns of one part of a match.
 pub const PATTERNS_PER_MATCH_MAX: usize = 64;
 
+/// Longest `unit_name` of a plan.
+pub(crate) const UNIT_NAME_BYTES_MAX: usize = 32;
+
+/// Longest `refusal_advice` of a plan. A refusal must fit into a header.
+pub(crate) const REFUSAL_ADVICE_BYTES_MAX: usize = 200;
+
 /// Longest duration in a plan: a leap year. Added to a time in ms since 1970, it cannot overflow.
 pub const DURATION_MS_MAX: u64 = 366 * 24 * 3_600_000;
 

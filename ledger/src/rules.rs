@@ -130,6 +130,9 @@ pub const MODEL_NAMES: u32 = 15;
 /// The version from which a gateway can close its shard after the shard was lost.
 pub(crate) const LATE_SHARD_CLOSES: u32 = 15;
 
+/// The version that brought the plan keys `unit_name` and `refusal_advice`.
+pub(crate) const WORDING: u32 = 15;
+
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };
 

@@ -66,7 +66,7 @@ pub fn explain_spent_limit<'a>(
     if !lasts_longer {
         return None;
     }
-    describe_spent_limit(spent, rejection)
+    describe_spent_limit(spent, rejection).map(|message| failure.reword(message))
 }
 
 /// Corrects the message and the wait of a refusal by its quota rows. All of these rows must count the request.
@@ -154,6 +154,12 @@ pub fn why_no_traffic(status: &v1::UpgradeStatusResponse) -> Option<String> {
             "models and refusals are not counted under rules version {in_force}; `holdfast upgrade finish` turns this on"
         )
     })
+}
+
+/// What a bucket lacks to be full. `None` for other limits. It is not always usage: a raised bucket also has to refill.
+pub fn refilling(row: &v1::QuotaLine) -> Option<u64> {
+    let is_bucket = row.epoch_start_ms.is_none() && row.limit.is_some() && row.unit() != v1::Unit::Slots;
+    is_bucket.then_some(row.used)
 }
 
 /// How much of a limit is left: the share in ten-thousandths, then the amount.

@@ -8,11 +8,12 @@ use holdfast_ledger::plan::Plan;
 use holdfast_ledger::unit::{Amounts, Unit};
 use holdfast_proto::v1;
 
-use crate::calls::read_active_plan;
+use crate::calls::{self, read_active_plan};
+use crate::commands::labels::if_there;
 use crate::failure::{Failure, Outcome};
 use crate::parse::{self, Amount, UnitAmount};
 use crate::settings::Settings;
-use crate::show::Money;
+use crate::show::{Money, unit_name};
 
 /// How long to wait for the leader when a table needs the currency. After this time, any member may answer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -21,6 +22,11 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn resolve_amounts(client: &Client, parts: &[UnitAmount]) -> Outcome<Amounts> {
     let plan = read_plan_if_needed(client, parts.iter().map(|part| &part.amount)).await?;
     let currency = plan.as_ref().and_then(|plan| plan.currency.as_deref());
+    if !unit_name::is_known() && parts.iter().any(|part| part.unit_name.is_some()) {
+        let name = if_there(client.unit_name().await)
+            .map_err(|error| calls::failure("reading the plan's unit", error))?;
+        unit_name::remember(name.flatten());
+    }
     parse::amounts(parts, currency).map_err(Failure::usage)
 }
 
@@ -66,10 +72,19 @@ pub async fn load_page_format(
 
 /// The money format for a result that is shown as a table. JSON has numbers only.
 pub async fn load_table_format(settings: &Settings, client: &Client, has_money: bool) -> Money {
+    load_unit_name(settings, client).await;
     if !has_money || settings.output.is_json() {
         Money::default()
     } else {
         load_currency_format(settings, client).await
+    }
+}
+
+/// Learns the plan's name for tokens, if the result is a table. Without an answer, the table says `tokens`.
+pub async fn load_unit_name(settings: &Settings, client: &Client) {
+    if !settings.output.is_json() && !unit_name::is_known() {
+        let any_member = client.with_stale_reads().with_deadline(settings.deadline.min(LEADER_TIMEOUT));
+        unit_name::remember(any_member.unit_name().await.unwrap_or_default());
     }
 }
 

@@ -13,6 +13,7 @@ mod request;
 mod subject;
 mod top;
 mod traffic;
+pub mod unit_name;
 mod words;
 
 pub use adjustment::adjustment_text;

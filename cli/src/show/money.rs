@@ -9,7 +9,7 @@ use holdfast_proto::money::MICROS_IN_ONE;
 use holdfast_proto::v1;
 use holdfast_proto::words::Word;
 
-use super::words::unit;
+use super::unit_name;
 use crate::output::{group_digits, grouped_wide};
 
 const MICROS: i32 = v1::Unit::Micros as i32;
@@ -50,13 +50,13 @@ impl Money {
     pub fn with_unit(&self, number: i32, amount: u64) -> String {
         match self.currency(number) {
             Some(currency) => with_currency(amount, currency),
-            None => format!("{} {}", group_digits(amount), unit(number)),
+            None => format!("{} {}", group_digits(amount), unit_name::of(number)),
         }
     }
 
     /// The name of a unit; for money the currency.
     pub fn unit(&self, number: i32) -> String {
-        self.currency(number).map_or_else(|| unit(number), str::to_owned)
+        self.currency(number).map_or_else(|| unit_name::of(number), str::to_owned)
     }
 
     /// A sum in decimal digits. One with more than 64 bits stays as it is.
@@ -68,7 +68,7 @@ impl Money {
     pub fn sum_with_unit(&self, number: i32, digits: &str) -> String {
         digits
             .parse::<u64>()
-            .map_or_else(|_| format!("{digits} {}", unit(number)), |sum| self.with_unit(number, sum))
+            .map_or_else(|_| format!("{digits} {}", unit_name::of(number)), |sum| self.with_unit(number, sum))
     }
 
     /// The format for past amounts of this limit. If the limit no longer counts money in the plan, the amounts may be in the
@@ -136,7 +136,7 @@ impl Money {
             }
             rest = after;
         }
-        shown + rest + reason
+        unit_name::rename_in(&(shown + rest + reason))
     }
 }
 
@@ -161,7 +161,7 @@ pub fn signed_money(micros: i128, currency: &str) -> String {
 pub fn signed_amount(of: v1::Unit, amount: i128, currency: &str) -> String {
     match of {
         v1::Unit::Micros => signed_money(amount, currency),
-        _ => format!("{} {}", format_signed(amount), unit(of as i32)),
+        _ => format!("{} {}", format_signed(amount), unit_name::of(of as i32)),
     }
 }
 

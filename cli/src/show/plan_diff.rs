@@ -19,7 +19,7 @@ pub fn changes_text(changes: &[v1::PlanChange], old: &Money, new: &Money) -> Str
             (None, None) => format!("  {path}\n"),
         };
     }
-    text
+    text.replace("unit: tokens", &format!("unit: {}", super::unit_name::of_tokens()))
 }
 
 /// A line for each limit that loses holds or debt.

@@ -1,5 +1,6 @@
 //! Formats the result of `holdfast quota`: how much of each limit is used, and how much is left.
 
+use holdfast_proto::figures::refilling;
 use holdfast_proto::v1;
 
 use super::Money;
@@ -17,6 +18,9 @@ pub fn quota_text(quota: &v1::GetQuotaResponse, money: &Money) -> String {
     if !quota.freezes.is_empty() {
         text += &format!("\n{}", freezes_text(&quota.freezes, money));
     }
+    if let Some(tier) = &quota.plan_tier {
+        text += &format!("\nThe tenant is in the plan's tier {tier}.\n");
+    }
     text
 }
 
@@ -26,16 +30,17 @@ fn balances_text(quota: &v1::GetQuotaResponse, money: &Money) -> String {
     ]);
     for balance in &quota.lines {
         let amount = |amount| money.amount(balance.unit, amount);
+        let is_refilling = refilling(balance).is_some_and(|missing| missing > 0);
         let unlimited = || "unlimited".to_owned();
         rows.add([
             limit_name(balance),
             level_of_balance(balance),
             money.unit(balance.unit),
-            amount(balance.used),
+            if is_refilling { "-".to_owned() } else { amount(balance.used) },
             amount(balance.held),
             balance.limit.map_or_else(unlimited, amount),
             balance.remaining.map_or_else(unlimited, amount),
-            percent(balance.ratio_ppm),
+            if is_refilling { "-".to_owned() } else { percent(balance.ratio_ppm) },
             tier(balance.tier).to_owned(),
             balance.reset_at_ms.map_or_else(String::new, instant),
             balance.generation.to_string(),
@@ -112,6 +117,9 @@ fn note(balance: &v1::QuotaLine, frozen: bool, money: &Money) -> String {
     }
     if balance.suspended {
         notes.push("suspended".to_owned());
+    }
+    if let Some(missing) = refilling(balance).filter(|missing| *missing > 0) {
+        notes.push(format!("{} to refill", money.amount(balance.unit, missing)));
     }
     if balance.debt > 0 {
         notes.push(format!("debt {}", money.amount(balance.unit, balance.debt)));

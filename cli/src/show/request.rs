@@ -5,6 +5,7 @@ use holdfast_client::{usage, v1};
 use holdfast_proto::json::words::fraction;
 use holdfast_proto::usage::{Arithmetic, GUESSED_PRICE, PRODUCT_DIGITS};
 
+use super::unit_name;
 use super::{
     amounts_text, format_signed, instant, labels_text, name, one_line, owner_text, signed_amount,
     signed_money,
@@ -133,7 +134,7 @@ fn facts(rows: &[v1::UsageRow]) -> String {
 }
 
 fn bookings(rows: &[v1::UsageRow]) -> String {
-    let mut table = Rows::new(["row", "time", "kind", "requests", "tokens", "cost"]);
+    let mut table = Rows::new(["row", "time", "kind", "requests", unit_name::of_tokens(), "cost"]);
     let mut add = |first: [String; 3], rows: &[v1::UsageRow]| {
         let sum = |unit| rows.iter().map(|row| amount(row, unit)).sum::<i128>();
         let currency = rows.iter().map(|row| row.currency.as_str()).max().unwrap_or_default();

@@ -8,6 +8,7 @@ use holdfast_proto::v1;
 use serde_json::Value;
 
 use super::Money;
+use super::unit_name;
 use super::words::{instant, name};
 use crate::output::{Rows, document, group_digits};
 
@@ -114,7 +115,7 @@ impl Traffic {
         }
         let since = instant(self.from_ms);
         let micros = v1::Unit::Micros as i32;
-        let mut rows = Rows::new(["model", "requests", "tokens", "written", "cost"]);
+        let mut rows = Rows::new(["model", "requests", unit_name::of_tokens(), "written", "cost"]);
         for sum in self.models.iter().take(most) {
             rows.add([
                 name_or_others(&sum.model),

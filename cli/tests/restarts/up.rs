@@ -2,6 +2,7 @@
 
 mod first_plan;
 mod money;
+mod own_api;
 mod prices;
 mod strain;
 
@@ -370,7 +371,6 @@ fn what_is_wrong_is_said_with_what_to_do() {
         );
     };
     let own = format!("http://{}/v1", home.ports[0].address().replace("127.0.0.1", "localhost"));
-    says("no provider is set", &|up| up.env("OPENAI_BASE_URL", " "));
     says("this gateway itself", &|up| up.env("OPENAI_BASE_URL", &own));
     says("OPENAI_BASE_URL is no URL", &|up| up.env("OPENAI_BASE_URL", "localhost:1"));
     says("AZURE_OPENAI_ENDPOINT is not", &|up| up.env("AZURE_OPENAI_API_KEY", "key"));

@@ -52,6 +52,12 @@ impl Client {
         Ok(self.later_unary(Kind::Read, request, methods::SEARCH_TWINS).await?.twins)
     }
 
+    /// The active plan's name for tokens, such as `credits`. Every credential may ask.
+    pub async fn unit_name(&self) -> Result<Option<String>, CallError> {
+        let request = v1::UnitNameRequest { stale: self.options.stale };
+        Ok(self.later_unary(Kind::Read, request, methods::SEARCH_UNIT_NAME).await?.unit_name)
+    }
+
     /// The last audit of the asked member since its start. Choose the member with [`Client::at`].
     pub async fn last_audit(&self) -> Result<Option<v1::LastAudit>, CallError> {
         Ok(self.later_unary(Kind::Read, v1::LastAuditRequest {}, methods::SEARCH_LAST_AUDIT).await?.audit)

@@ -7,7 +7,7 @@ use holdfast_proto::ledger::answer::Tier;
 use holdfast_proto::v1::{QuotaLine, Unit};
 use holdfast_proto::{ErrorReason, Failure};
 use serde_json::{Map, Value};
-use tonic::codegen::http::{HeaderMap, Response, StatusCode};
+use tonic::codegen::http::{HeaderMap, HeaderName, Response, StatusCode};
 use tonic::{Code, Status};
 
 use crate::error::CallError;
@@ -37,7 +37,7 @@ pub(crate) fn make_refusal_response(error: &CallError, request: &HeaderMap, now_
     problem.insert("status".into(), status.as_u16().into());
     problem.insert("detail".into(), detail.into());
     problem.insert("code".into(), code.into());
-    let mut headers = vec![("content-type", "application/problem+json".to_owned())];
+    let mut headers = vec![(HeaderName::from_static("content-type"), "application/problem+json".to_owned())];
     match error.failure() {
         Some(failure) if status == StatusCode::TOO_MANY_REQUESTS => {
             let refused_by = find_refusing_row(failure);
@@ -118,11 +118,11 @@ fn grpc_code(status: StatusCode) -> Code {
 
 /// Adds the quota headers of an admitted request.
 pub(crate) fn add_quota(headers: &mut HeaderMap, tier: Tier, rows: &[QuotaLine], now_ms: u64) {
-    add_absent(headers, vec![("x-quota-tier", tier.as_str().to_owned())]);
+    add_absent(headers, vec![(HeaderName::from_static("x-quota-tier"), tier.as_str().to_owned())]);
     add_absent(headers, make_quota_headers(rows, None, now_ms));
 }
 
-fn add_absent(headers: &mut HeaderMap, more: Vec<(&'static str, String)>) {
+fn add_absent(headers: &mut HeaderMap, more: Vec<(HeaderName, String)>) {
     for (name, value) in more {
         // Never fails: ids of limits and numbers are valid in a header.
         if let Ok(value) = value.parse() {
@@ -138,15 +138,15 @@ fn find_refusing_row(failure: &Failure) -> Option<&QuotaLine> {
 }
 
 /// The headers that tell the client when to retry. `None`: waiting does not help, or the time is not known.
-fn make_retry_headers(retry_after_ms: Option<u64>) -> Vec<(&'static str, String)> {
+fn make_retry_headers(retry_after_ms: Option<u64>) -> Vec<(HeaderName, String)> {
     let mut headers = Vec::new();
     if let Some(ms) = retry_after_ms {
         // Whole seconds, rounded up so that the client does not come too early.
-        headers.push(("retry-after", ms.div_ceil(1_000).to_string()));
-        headers.push(("retry-after-ms", ms.to_string()));
+        headers.push((HeaderName::from_static("retry-after"), ms.div_ceil(1_000).to_string()));
+        headers.push((HeaderName::from_static("retry-after-ms"), ms.to_string()));
     }
     if retry_after_ms.is_none_or(|ms| ms >= RETRY_WORTHWHILE_MS) {
-        headers.push(("x-should-retry", "false".to_owned()));
+        headers.push((HeaderName::from_static("x-should-retry"), "false".to_owned()));
     }
     headers
 }
@@ -156,18 +156,24 @@ fn make_quota_headers(
     rows: &[QuotaLine],
     refused_by: Option<&QuotaLine>,
     now_ms: u64,
-) -> Vec<(&'static str, String)> {
+) -> Vec<(HeaderName, String)> {
     let mut headers = Vec::new();
     if let Some(main) = main_line(rows.iter()) {
-        headers.push(("x-quota-used", main.used.saturating_add(main.held).to_string()));
-        headers.push(("x-quota-limit", main.limit.unwrap_or(u64::MAX).to_string()));
-        headers.extend(main.reset_at_ms.map(|reset_at_ms| ("x-quota-reset", instant(reset_at_ms))));
+        headers
+            .push((HeaderName::from_static("x-quota-used"), main.used.saturating_add(main.held).to_string()));
+        headers.push((HeaderName::from_static("x-quota-limit"), main.limit.unwrap_or(u64::MAX).to_string()));
+        headers.extend(
+            main.reset_at_ms
+                .map(|reset_at_ms| (HeaderName::from_static("x-quota-reset"), instant(reset_at_ms))),
+        );
     }
-    for (unit, [limit, remaining, reset]) in UNITS {
+    for (unit, names) in UNITS {
         // Show the limit that has refused, or else the one with the least room.
         let of_unit = || rows.iter().filter(|row| row.unit() == unit && row.limit.is_some());
         let refusing = refused_by.filter(|row| row.unit() == unit && row.limit.is_some());
         let Some(row) = refusing.or_else(|| of_unit().min_by_key(|row| room(row))) else { continue };
+        let [limit, remaining, reset] =
+            names.map(|usual| row.rename_header(usual).unwrap_or_else(|| HeaderName::from_static(usual)));
         let reset_ms = row.reset_at_ms.unwrap_or(0).saturating_sub(now_ms);
         headers.push((limit, row.limit.unwrap_or(u64::MAX).to_string()));
         headers.push((remaining, row.remaining.unwrap_or(u64::MAX).to_string()));

@@ -1,6 +1,7 @@
 //! A `tower` layer: reserves before the inner service runs, and settles after it.
 
 pub(crate) mod answer;
+mod free;
 mod source;
 mod streaming;
 
@@ -10,10 +11,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::ledger::Amounts;
 use tonic::codegen::http::{self, request, response};
 use tower::{Layer, Service};
 
+use self::free::FreeResponses;
 use self::source::Source;
 pub use self::streaming::{ReservingStream, Settling, StreamingLayer};
 use crate::client::Client;
@@ -34,7 +36,8 @@ type UsageFn = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
 /// - **The handler** finds a [`Meter`](crate::Meter) in the extensions of its request, which has the tier.
 /// - **Usage** is what the handler tells the `Meter`, what the response has as [`Used`], or what the closure of
 ///   [`ReserveLayer::settle_with`] says. Without any of these, the held amounts count as an estimate. That also holds if the service
-///   fails or the caller hangs up. But status 405 and gRPC's `UNIMPLEMENTED` cost only one request.
+///   fails or the caller hangs up. But status 405 and gRPC's `UNIMPLEMENTED` cost only one request, and
+///   [`ReserveLayer::free`] adds more such responses.
 /// - **Work that goes on** after the response keeps the hold for as long as it has a `Meter`.
 /// - **Responses** get the quota headers of the gateway, unless they have them.
 /// - **Refused** requests get 429 with the headers and the `application/problem+json` of the gateway, and the inner service does
@@ -49,6 +52,7 @@ pub struct ReserveLayer {
     source: Source,
     make_request: Arc<RequestFn>,
     measure: Arc<UsageFn>,
+    free: FreeResponses,
 }
 
 impl ReserveLayer {
@@ -75,7 +79,7 @@ impl ReserveLayer {
     fn from_source(source: Source, make_request: Arc<RequestFn>) -> ReserveLayer {
         let used =
             |response: &response::Parts| response.extensions.get::<Used>().map(|Used(amounts)| *amounts);
-        ReserveLayer { source, make_request, measure: Arc::new(used) }
+        ReserveLayer { source, make_request, measure: Arc::new(used), free: FreeResponses::new(|_| false) }
     }
 
     /// Sets a closure that reads the used amounts from the response, for example from a header. `None`: they are not known.
@@ -85,6 +89,17 @@ impl ReserveLayer {
         measure: impl Fn(&response::Parts) -> Option<Amounts> + Send + Sync + 'static,
     ) -> ReserveLayer {
         self.measure = Arc::new(measure);
+        self
+    }
+
+    /// Says which responses cost nothing unless the handler states a usage: `free(|status| status >= 400)`. They still count
+    /// as one request, so rates hold.
+    ///
+    /// An error or panic of the service counts as status 500, and a gRPC error before the first message as its usual HTTP
+    /// status. A caller that hangs up before the response pays the held amounts.
+    #[must_use]
+    pub fn free(mut self, is_free: impl Fn(u16) -> bool + Send + Sync + 'static) -> ReserveLayer {
+        self.free = FreeResponses::new(is_free);
         self
     }
 
@@ -108,28 +123,23 @@ impl ReserveLayer {
         Ok((http::Request::from_parts(head, body), Some(running)))
     }
 
-    /// Notes the usage that a response names, and adds the quota headers.
-    fn handle_response<R>(
+    /// Waits for the inner service. Notes the usage that its response names, and adds the quota headers.
+    async fn handle_response<R, E>(
         &self,
-        response: http::Response<R>,
-        running: Option<&RunningRequest>,
-    ) -> http::Response<R> {
-        let Some(RunningRequest { reader, quota, .. }) = running else { return response };
+        response: impl Future<Output = Result<http::Response<R>, E>>,
+        running: Option<&mut RunningRequest>,
+    ) -> Result<http::Response<R>, E> {
+        let Some(RunningRequest { reader, quota, .. }) = running else { return response.await };
+        let response = self.free.watch_for_failure(response, reader).await?;
         let (mut head, body) = response.into_parts();
         if let Some(used) = (self.measure)(&head) {
             reader.set_usage(Some(used.into()));
-        } else if is_unimplemented(&head) && !reader.has_usage() {
-            reader.set_usage(Some(Amounts::NONE.with(Unit::Requests, 1).into()));
+        } else {
+            self.free.note_response(&head, reader);
         }
         answer::add_quota(&mut head.headers, reader.terms().tier, quota, self.source.ledger_ms());
-        http::Response::from_parts(head, body)
+        Ok(http::Response::from_parts(head, body))
     }
-}
-
-/// Whether the service has no handler for the request's method.
-fn is_unimplemented(response: &response::Parts) -> bool {
-    let code = response.headers.get("grpc-status").map(|code| tonic::Code::from_bytes(code.as_bytes()));
-    response.status == http::StatusCode::METHOD_NOT_ALLOWED || code == Some(tonic::Code::Unimplemented)
 }
 
 impl fmt::Debug for ReserveLayer {
@@ -175,11 +185,11 @@ where
         let mut inner = std::mem::replace(&mut self.inner, next);
         let layer = self.layer.clone();
         Box::pin(async move {
-            let (request, running) = match layer.admit(request).await {
+            let (request, mut running) = match layer.admit(request).await {
                 Ok(admitted) => admitted,
                 Err(refusal) => return Ok(refusal.map(R::from)),
             };
-            let response = layer.handle_response(inner.call(request).await?, running.as_ref());
+            let response = layer.handle_response(inner.call(request), running.as_mut()).await?;
             if let Some(running) = running {
                 running.end_response(true).await;
             }

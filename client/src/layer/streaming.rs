@@ -58,11 +58,11 @@ where
         let mut inner = std::mem::replace(&mut self.inner, next);
         let layer = self.layer.clone();
         Box::pin(async move {
-            let (request, running) = match layer.admit(request).await {
+            let (request, mut running) = match layer.admit(request).await {
                 Ok(admitted) => admitted,
                 Err(refusal) => return Ok(refusal.map(Settling::from_text)),
             };
-            let response = layer.handle_response(inner.call(request).await?, running.as_ref());
+            let response = layer.handle_response(inner.call(request), running.as_mut()).await?;
             Ok(response.map(|body| Settling {
                 body: Some(Box::pin(body)),
                 running,

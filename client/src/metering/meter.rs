@@ -129,6 +129,23 @@ impl Meter {
     pub fn used(&self, total: Amounts) {
         self.record(total.into());
     }
+
+    /// As [`Meter::used`], for one request and an amount of the plan's own unit. A fraction is rounded up. A negative or
+    /// infinite number, or NaN, counts as unknown usage.
+    pub fn used_units(&self, total: impl Into<f64>) {
+        // The error of a sum such as 0.1 + 0.2 is no fraction.
+        const FLOAT_NOISE: f64 = 1e-9;
+        let total = total.into();
+        if total.is_finite() && total >= 0.0 {
+            self.used(
+                Amounts::NONE
+                    .with(crate::Unit::Requests, 1)
+                    .with(crate::Unit::Tokens, (total - FLOAT_NOISE).ceil() as u64),
+            );
+        } else {
+            self.record(Usage::unknown());
+        }
+    }
 }
 
 impl fmt::Debug for Meter {

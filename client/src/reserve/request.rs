@@ -110,6 +110,12 @@ impl Request {
         self.amount(Unit::Tokens, tokens)
     }
 
+    /// As [`Request::tokens`], for a plan that has its own `unit_name`.
+    #[must_use]
+    pub fn units(self, units: u64) -> Self {
+        self.tokens(units)
+    }
+
     /// Sets the amount of money, in millionths of the plan's currency.
     #[must_use]
     pub fn micros(self, micros: u64) -> Self {

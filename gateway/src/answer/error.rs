@@ -344,7 +344,7 @@ impl ErrorAnswer {
         policy: Option<Arc<Policy>>,
         has_rate_tokens: bool,
     ) -> Self {
-        let RefusedBy { labels, raise, .. } = RefusedBy::of(&failure, None);
+        let RefusedBy { unit_name, labels, raise, .. } = RefusedBy::of(&failure, None);
         let advice = compute_advice(&failure, request, policy.as_deref(), has_rate_tokens);
         let retry_after_ms = advice.wait_ms;
         let Failure { message, facts, .. } = failure;
@@ -369,7 +369,7 @@ impl ErrorAnswer {
         };
         let mut remaining_quota = RemainingQuota::from_refusal(&facts.quota, refused_by, request, policy);
         remaining_quota.has_rate_tokens = has_rate_tokens;
-        let limit = refused_by.map(|rejection| RefusingLimit::of(rejection, labels, raise));
+        let limit = refused_by.map(|rejection| RefusingLimit::of(rejection, unit_name, labels, raise));
         answer.refusal = Some(Box::new(LimitRefusal { rejection: facts.rejection, remaining_quota, limit }));
         answer
     }

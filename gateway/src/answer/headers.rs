@@ -68,18 +68,17 @@ pub(super) fn write(quotas: &RemainingQuota, style: Style, headers: &mut HeaderM
         }
     }
     let api = style.api();
-    for (unit, [limit, remaining, reset]) in api.quota_headers {
+    for (unit, names) in api.quota_headers {
         let Some(row) = quotas.find_tightest(*unit) else { continue };
-        out.set(limit.clone(), row.limit.unwrap_or(u64::MAX));
-        out.set(remaining.clone(), row.remaining.unwrap_or(u64::MAX));
+        let [limit, remaining, reset] =
+            names.each_ref().map(|usual| row.rename_header(usual.as_str()).unwrap_or_else(|| usual.clone()));
+        out.set(limit, row.limit.unwrap_or(u64::MAX));
+        out.set(remaining, row.remaining.unwrap_or(u64::MAX));
         match api.quota_reset {
             QuotaReset::Instant => {
-                out.set(
-                    reset.clone(),
-                    instant(quotas.reset_at_ms(row).div_ceil(1_000).saturating_mul(1_000)),
-                );
+                out.set(reset, instant(quotas.reset_at_ms(row).div_ceil(1_000).saturating_mul(1_000)));
             }
-            QuotaReset::Seconds => out.set(reset.clone(), format_args!("{}s", quotas.reset_s(row))),
+            QuotaReset::Seconds => out.set(reset, format_args!("{}s", quotas.reset_s(row))),
         }
     }
     write_draft(quotas, &mut out);
@@ -96,7 +95,10 @@ fn write_draft(quotas: &RemainingQuota, out: &mut Writer<'_>) {
         if let Some(seconds) = window_s {
             out.add(format_args!(";w={}", clamp_for_draft(*seconds)));
         }
-        out.add(format_args!(";qu=\"{}\"", unit_in_draft(quota.unit())));
+        out.add(format_args!(
+            ";qu=\"{}\"",
+            quota.unit_name.as_deref().unwrap_or(unit_in_draft(quota.unit()))
+        ));
     }
     out.finish(const { name("ratelimit-policy") });
     for (QuotaRow { quota, .. }, _, remaining) in limited {

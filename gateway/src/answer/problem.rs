@@ -35,10 +35,12 @@ pub(crate) struct Facts<'a> {
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A field `name?: T` is left out of the JSON if it is blank, such as `None`.
 documents! {
-    pub(super) struct RefusingLimit::of(rejection: &Rejection, labels: Labels, raise: Option<String>) {
+    pub(super) struct RefusingLimit::of(rejection: &Rejection, unit_name: Option<String>, labels: Labels, raise: Option<String>) {
         limit: String = rejection.limit.to_string(),
         level: &'static str = rejection.level.as_str(),
         unit: &'static str = rejection.unit.as_str(),
+        /// The plan's name for the unit, such as `credits`
+        unit_name?: Option<String> = unit_name,
         /// The labels by which the limit that refused is keyed
         labels?: Labels = labels,
         /// The command with which an operator raises that limit for these labels

@@ -50,6 +50,8 @@ pub(crate) struct JsonApi {
     pub(super) on_shards: ShardReservationStore,
     /// Limits the concurrent calls of `/api/quota`.
     pub(super) quota_reads: Ceiling,
+    /// Held while a tenant's tier is changed.
+    pub(super) tier_changes: tokio::sync::Mutex<()>,
     /// Limits the concurrent reads of rows and reports of the usage record.
     pub(super) record_reads: Ceiling,
     /// Limits the concurrent exports. An export lasts as long as its caller takes to read it, so it does not count in
@@ -88,6 +90,7 @@ impl JsonApi {
             owners: Owners::new(),
             on_shards: ShardReservationStore::new(ceilings),
             quota_reads: ceilings.add("quota_reads", QUOTA_READS_MAX),
+            tier_changes: tokio::sync::Mutex::default(),
             record_exports: ceilings.add("record_exports", RECORD_READS_MAX),
             record_reads: ceilings.add("record_reads", RECORD_READS_MAX),
             admin_calls: ceilings.add("admin_calls", ADMIN_CALLS_MAX),

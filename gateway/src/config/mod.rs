@@ -88,6 +88,10 @@ pub struct GatewayConfig {
     #[doc(hidden)]
     #[serde(skip)]
     pub demo_data: bool,
+    /// Whether an empty `upstreams` means that there is no provider, instead of the one of `upstream`. `holdfast up` sets it.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub only_listed_upstreams: bool,
     /// The certificates for callers and Envoy. Empty: no TLS.
     pub tls: holdfast_tls::ServerSettings,
     /// The upstream that requests are forwarded to, if there is only one.
@@ -134,6 +138,7 @@ impl Default for GatewayConfig {
             response_pause_ms: RESPONSE_PAUSE_MS,
             clock_skew_ms: 0,
             demo_data: false,
+            only_listed_upstreams: false,
             tls: holdfast_tls::ServerSettings::default(),
             upstream: Upstream::default(),
             upstreams: Vec::new(),

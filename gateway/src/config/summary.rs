@@ -75,6 +75,9 @@ impl GatewayConfig {
 
     /// The message that no upstream supports an API, with advice.
     pub(crate) fn describe_unsupported_api(&self, api: Option<&Api>) -> String {
+        if self.used_upstreams().is_empty() {
+            return "this gateway has no provider; its operator must start `holdfast up` with a provider's API key".to_owned();
+        }
         let api = api.unwrap_or(DEFAULT_API);
         if self.used_upstreams().iter().any(|(_, upstream)| upstream.hosted.is_some() && upstream.speaks(api))
         {

@@ -312,9 +312,14 @@ impl GatewayConfig {
         hidden
     }
 
+    /// Whether the table `upstream` counts.
+    pub(crate) fn uses_single_upstream(&self) -> bool {
+        self.upstreams.is_empty() && !self.only_listed_upstreams
+    }
+
     /// The upstreams that are in use, each with its key: those of `upstreams`, or the one of `upstream`.
     pub(crate) fn used_upstreams(&self) -> Vec<(String, &Upstream)> {
-        if self.upstreams.is_empty() {
+        if self.uses_single_upstream() {
             return vec![("upstream".to_owned(), &self.upstream)];
         }
         let key = |(at, upstream): (usize, _)| (format!("upstreams[{at}]"), upstream);

@@ -1,12 +1,14 @@
 //! Finds the amounts, freezes and matches that miss the requests that they are probably meant for.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy, list_freeze_scopes};
-use holdfast_client::{Amounts, v1};
+use holdfast_client::{Amounts, Client, v1};
+use holdfast_proto::json::words::argument;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::labels::LineageId;
-use holdfast_proto::ledger::plan::{LabelSource, Match, Plan, PlanError, pattern_matches};
+use holdfast_proto::ledger::plan::{LabelSource, Match, Plan, PlanError, TenantRecord, pattern_matches};
 use holdfast_proto::ledger::record::FreezeScope;
 use holdfast_proto::ledger::rules::RULES_VERSION_MAX;
 
@@ -24,6 +26,32 @@ pub fn warn_of_amount(plan: &Plan, subject: &LineageId) -> Option<String> {
         "the amount has no effect at gateways, which count {:?} as {counted:?}; set it for that name",
         model.as_str()
     ))
+}
+
+/// After a change of tier: a warning for each limit of the tiers on which the tenant keeps an amount of its own.
+pub async fn warn_of_tier(client: &Client, plan: &Plan, tenant: &str, record: &TenantRecord) -> Vec<String> {
+    let of_tiers = BTreeSet::from_iter(plan.tiers.values().flat_map(|amounts| amounts.keys()));
+    let mut warnings = Vec::new();
+    for limit in of_tiers {
+        let subject = v1::LimitSubject {
+            limit: limit.to_string(),
+            tenant: Some(tenant.to_owned()),
+            ..Default::default()
+        };
+        let amounts = client.amounts_page(&subject, "").await.unwrap_or_default().amounts;
+        let tenant = argument(tenant);
+        let command = if amounts.iter().any(|amount| amount.subject.as_ref() == Some(&subject)) {
+            format!("`holdfast limit unset {limit} --tenant {tenant}`")
+        } else if record.overrides.contains_key(limit) {
+            format!("`holdfast tenant set {tenant} --no-limit {limit}`")
+        } else {
+            continue;
+        };
+        warnings.push(format!(
+            "the tenant keeps its own amount of {limit} instead of the tier's; {command} removes it"
+        ));
+    }
+    warnings
 }
 
 /// A warning if the plan does not know the model or the region of a freeze, so that a typo would go unnoticed.

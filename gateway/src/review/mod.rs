@@ -190,6 +190,10 @@ impl Review {
     }
 
     fn check_batch_blocking(&self, limit: &Limit) -> Option<PlanError> {
+        // Such a plan is for an ordinary API.
+        if self.extension.wording.unit_name.is_some() && self.plan.prices.is_none() {
+            return None;
+        }
         let counts = |route| {
             let fits = |matches: &Match| requests::part_fits(&matches.route, Some(route));
             fits(&limit.matches) && self.plan.routes.iter().any(|route| fits(&route.matches))

@@ -32,7 +32,7 @@ impl Upstreams {
         let mut all = Vec::new();
         let mut signers = Vec::new();
         let mut names = self.names.clone();
-        let is_only_one = config.upstreams.is_empty();
+        let is_only_one = config.uses_single_upstream();
         for (key, upstream_config) in config.used_upstreams() {
             let to_config_problem = |problem: String| ConfigProblem::new(key.clone(), problem);
             let index = self.index_for(upstream_config, config, &mut names);

@@ -70,11 +70,11 @@ use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::event::{Effect, Event};
 use crate::exact::Exact;
-use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
+use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId, TierId};
 use crate::labels::{Labels, LiveValue};
 use crate::limits::ID_WINDOW_MS;
 use crate::member::RetiredMember;
-use crate::plan::{Calendar, ParsedPlan};
+use crate::plan::{Calendar, ParsedPlan, Wording};
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{ClosedAccount, Freeze, FreezeScope, Header, Lineage, Tombstone};
 use crate::registry::{EntryKey, EntryRow};
@@ -362,6 +362,19 @@ impl Book {
     /// The active plan.
     pub fn plan(&self) -> Option<&PublishedPlan> {
         self.generations.plan().map(|plan| &plan.published)
+    }
+
+    /// The active plan's words for messages.
+    pub fn wording(&self) -> &Wording {
+        self.generations.plan().map_or(const { &Wording::USUAL }, |plan| &plan.extension.wording)
+    }
+
+    /// The tier of the active plan that a tenant is in.
+    pub fn plan_tier_of(&self, tenant: &TenantId) -> Option<&TierId> {
+        let plan = &self.plan()?.plan;
+        plan.tier_of(
+            plan.record_for(tenant, self.tenant(tenant).and_then(|version| version.record.as_deref())),
+        )
     }
 
     /// The plan that was active at a generation, if it is still kept.

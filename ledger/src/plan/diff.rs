@@ -78,8 +78,11 @@ impl Plan {
     /// since there may be thousands.
     fn facts(&self, extension: &PlanExtension, other: &Plan) -> BTreeMap<String, Facts> {
         let mut things = BTreeMap::new();
+        let mut top_level = self.top_level_facts();
+        put(&mut top_level, "unit_name", extension.wording.unit_name.as_ref());
+        put(&mut top_level, "refusal_advice", extension.wording.refusal_advice.as_ref());
         // The empty path stands for the plan itself.
-        things.insert(String::new(), self.top_level_facts());
+        things.insert(String::new(), top_level);
         things.extend(self.prices.iter().map(|prices| ("prices".to_owned(), price_facts(prices, extension))));
         things
             .extend(self.routes.iter().map(|route| (format!("routes.{:?}", route.name), route_facts(route))));

@@ -1,5 +1,5 @@
-//! Settings of a plan document that [`Plan`] has no field for: waiting for a limit, the quotas of upstreams, and two
-//! keys of a price. They have their own types, because a new field in `Plan` would break other programs that
+//! Settings of a plan document that [`Plan`] has no field for: waiting for a limit, the quotas of upstreams, the
+//! wording, and two keys of a price. They have their own types, because a new field in `Plan` would break other programs that
 //! construct one.
 
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use std::fmt;
 
 use super::matching::part_matches;
 use super::other_names::OtherNames;
-use super::{CLASSES, Limit, Plan, Shape, TokenClasses};
+use super::{CLASSES, Limit, Plan, Shape, TokenClasses, Wording};
 use crate::ids::LimitId;
 use crate::limits::RATE_PER_MS_MAX;
 use crate::unit::Unit;
@@ -20,6 +20,8 @@ pub struct PlanExtension {
     pub limits: BTreeMap<LimitId, LimitExtension>,
     /// The keys of `prices.models` whose price has one of these keys.
     pub prices: BTreeMap<String, PriceExtension>,
+    /// The words for messages.
+    pub wording: Wording,
 }
 
 /// What a document says beyond a [`Price`](super::Price).

@@ -28,6 +28,7 @@ mod price;
 mod rollout;
 mod route;
 mod tenant;
+mod wording;
 
 pub(crate) use alerts::should_alert_on_forecast;
 pub use alerts::{Notify, at_this_pace_ms, runs_out_ms};
@@ -50,6 +51,7 @@ pub use price::{CLASSES, Conditions, Price, PriceBook, Rate, TOKENS_PER_PRICE, T
 pub use rollout::{Rollout, RolloutBy};
 pub use route::{Emergency, Route};
 pub use tenant::{Override, Overrides, TenantRecord};
+pub use wording::Wording;
 
 /// A whole plan. Publishing a plan that equals the active one changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]

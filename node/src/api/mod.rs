@@ -271,6 +271,9 @@ impl Context {
             if failure.reason == ErrorReason::Invalid {
                 self.metrics.count_failure(failure.reason);
             }
+            if failure.reason == ErrorReason::Invalid || failure.facts.rejection.is_some() {
+                failure.apply_wording(&self.replica().wording());
+            }
             failure.to_status()
         })
     }

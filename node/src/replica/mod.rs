@@ -9,9 +9,10 @@ mod plan_cache;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use holdfast_ledger::plan::Wording;
 use holdfast_ledger::plan::{ParsedPlan, PlanError};
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Answer, Book, BookSnapshot, Command, Effect, EntryHeader};
@@ -120,6 +121,7 @@ pub struct Replica {
     term: AtomicU64,
     rules_version: AtomicU32,
     entry_cost_max: AtomicUsize,
+    has_own_wording: AtomicBool,
     /// The newest rules version that this member supports.
     rules_supported: u32,
 }
@@ -141,6 +143,7 @@ impl Replica {
             term: AtomicU64::new(0),
             rules_version: AtomicU32::new(0),
             entry_cost_max: AtomicUsize::new(0),
+            has_own_wording: AtomicBool::new(false),
             rules_supported,
         };
         replica.read(|book| replica.publish(book));
@@ -192,6 +195,15 @@ impl Replica {
     /// The active rules version in this node's book.
     pub fn rules_version(&self) -> u32 {
         self.rules_version.load(Ordering::Acquire)
+    }
+
+    /// [`Book::wording`] of this node's book. For most plans, this takes no lock.
+    pub(crate) fn wording(&self) -> Wording {
+        if self.has_own_wording.load(Ordering::Acquire) {
+            self.read(|book| book.wording().clone())
+        } else {
+            Wording::USUAL
+        }
     }
 
     /// [`Book::entry_cost_max`] of this node's book.
@@ -316,6 +328,7 @@ impl Replica {
         self.generation.store(book.generation(), Ordering::Release);
         self.clock_ms.store(book.clock_ms(), Ordering::Release);
         self.rules_version.store(book.rules_version(), Ordering::Release);
+        self.has_own_wording.store(*book.wording() != Wording::USUAL, Ordering::Release);
         self.entry_cost_max.store(book.entry_cost_max(), Ordering::Relaxed);
     }
 

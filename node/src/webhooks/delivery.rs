@@ -4,8 +4,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, Mac};
 use holdfast_ledger::event::Event;
+use holdfast_ledger::plan::Wording;
 use holdfast_ledger::webhook::WebhookSecret;
-use holdfast_proto::convert::events::encode_event;
+use holdfast_proto::convert::events::encode_worded_event;
 use holdfast_proto::json::{self, instant};
 use serde_json::{Map, Value, json};
 use sha2::Sha256;
@@ -38,12 +39,13 @@ pub(super) fn delivery(
 }
 
 /// The body for programs. `missed` has the first and last number of events that were lost before their delivery.
-pub(super) fn standard_body(event: &Event, missed: Option<(u64, u64)>) -> String {
-    let wire = encode_event(event);
+pub(super) fn standard_body(event: &Event, wording: &Wording, missed: Option<(u64, u64)>) -> String {
+    let wire = encode_worded_event(event, wording);
     let mut body = Map::new();
     body.insert("type".into(), format!("holdfast.{}", wire.kind.to_lowercase()).into());
     body.insert("timestamp".into(), instant(wire.at_ms).into());
     body.insert("data".into(), json::value(json::Event::of(&wire)));
+    body.extend(wording.unit_name.as_deref().map(|name| ("unit_name".into(), name.into())));
     if let Some((first, last)) = missed {
         body.insert("missed".into(), json!({"first": first, "last": last}));
     }
@@ -86,7 +88,8 @@ mod tests {
     #[test]
     fn an_event_is_sent_with_what_the_stream_of_events_says_of_it() {
         let secret = WebhookSecret::new(&[7; 32]).unwrap();
-        let sent = delivery("prod", &secret, 42, standard_body(&event(), None), 1_796_083_201_999);
+        let sent =
+            delivery("prod", &secret, 42, standard_body(&event(), &Wording::USUAL, None), 1_796_083_201_999);
         assert_eq!((sent.id.as_str(), sent.timestamp_s), ("prod-42", 1_796_083_201));
         let body: Value = serde_json::from_str(&sent.body).unwrap();
         assert_eq!(body["type"], "holdfast.tenant_set");
@@ -94,7 +97,13 @@ mod tests {
         assert_eq!(body["data"]["sequence"], 42);
         assert_eq!(body["data"]["tenant"], "acme");
         assert_eq!(body.get("missed"), None);
-        let later = delivery("prod", &secret, 42, standard_body(&event(), Some((3, 40))), 1_796_083_301_999);
+        let later = delivery(
+            "prod",
+            &secret,
+            42,
+            standard_body(&event(), &Wording::USUAL, Some((3, 40))),
+            1_796_083_301_999,
+        );
         assert_eq!(later.id, sent.id);
         assert_ne!(later.signature, sent.signature, "each attempt is signed with its own time");
         let body: Value = serde_json::from_str(&later.body).unwrap();

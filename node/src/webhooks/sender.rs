@@ -307,10 +307,11 @@ fn prepare(cx: &Origin, due: &DueEvent) -> PreparedDelivery {
     if event.at_ms.saturating_add(kept_ms) <= clock_ms {
         return PreparedDelivery::TooOld;
     }
+    let wording = cx.node.replica().wording();
     let body = if row.webhook.url.is_chat() {
-        slack::body(row.webhook.url.format(), event, plan.as_deref(), missed.is_some())
+        slack::body(row.webhook.url.format(), event, plan.as_deref(), &wording, missed.is_some())
     } else {
-        standard_body(event, *missed)
+        standard_body(event, &wording, *missed)
     };
     let delivery = delivery(&cx.cluster_id, &row.webhook.secret, event.sequence, body, cx.node.now_ms());
     PreparedDelivery::Delivery(row.webhook.url.target().to_owned(), delivery)

@@ -1,11 +1,11 @@
 //! An event as a message for people, in the form that Slack's incoming webhooks take, or as plain text for other chats.
 
 use holdfast_ledger::event::{Act, Event, EventKind, FORECAST, Progress, REFUSING};
-use holdfast_ledger::plan::Plan;
+use holdfast_ledger::plan::{Plan, Wording};
 use holdfast_ledger::unit::{Amounts, Unit};
 use holdfast_ledger::usage::refund::Refund;
 use holdfast_ledger::webhook::WebhookFormat;
-use holdfast_proto::convert::events::{encode_event, raise_command};
+use holdfast_proto::convert::events::{encode_worded_event, raise_command};
 use holdfast_proto::json::words::grouped_wide;
 use holdfast_proto::money::{MICROS_IN_ONE, short_decimal};
 use holdfast_proto::v1;
@@ -19,8 +19,14 @@ use super::slack_text::Text;
 const SHORT_EPOCH_MS: u64 = 3 * 86_400_000;
 
 /// The body of the request. `plan` is the active one. `has_missed`: earlier events may have been lost.
-pub(super) fn body(format: WebhookFormat, event: &Event, plan: Option<&Plan>, has_missed: bool) -> String {
-    let mut text = message(event, plan);
+pub(super) fn body(
+    format: WebhookFormat,
+    event: &Event,
+    plan: Option<&Plan>,
+    wording: &Wording,
+    has_missed: bool,
+) -> String {
+    let mut text = message(event, plan, wording);
     if has_missed {
         text.push_words("\nEarlier alerts may be missing here. The usage record has all events.");
     }
@@ -35,13 +41,15 @@ pub(super) fn body(format: WebhookFormat, event: &Event, plan: Option<&Plan>, ha
         .to_string()
 }
 
-fn message(event: &Event, plan: Option<&Plan>) -> Text {
-    let wire = encode_event(event);
+fn message(event: &Event, plan: Option<&Plan>, wording: &Wording) -> Text {
+    let wire = encode_worded_event(event, wording);
     let currency = plan.and_then(|plan| plan.currency.as_deref());
     let titled = |title: &str| heading(title, &wire);
     if let (EventKind::Acted(act), Some(refund)) = (&event.kind, Refund::of(&event.kind)) {
-        let mut text = titled("Refund")
-            .with_words(&format!("{}. ", format_amounts(&refund.returned, refund.currency.as_deref())));
+        let mut text = titled("Refund").with_words(&format!(
+            "{}. ",
+            format_amounts(wording, &refund.returned, refund.currency.as_deref())
+        ));
         text.push_words("By ").push_name(act.actor.as_str()).push_words(": ").push_name(&refund.reason);
         return text;
     }
@@ -58,13 +66,19 @@ fn message(event: &Event, plan: Option<&Plan>) -> Text {
                 let zone = calendar.and_then(|calendar| TimeZone::get(&calendar.zone).ok());
                 if *percent == REFUSING {
                     let left = format_amount(
+                        wording,
                         progress.unit,
                         progress.allowed.saturating_sub(progress.used),
                         progress.currency.as_deref(),
                     );
                     text.push_words(&format!("Left: {left}. Spent or held: "));
                 }
-                text.push_words(&progress_text(progress, *epoch_start_ms, &zone.unwrap_or(TimeZone::UTC)));
+                text.push_words(&progress_text(
+                    wording,
+                    progress,
+                    *epoch_start_ms,
+                    &zone.unwrap_or(TimeZone::UTC),
+                ));
             }
             if *percent == REFUSING {
                 text.push_words("\nTo raise the budget, use the console or run ")
@@ -89,11 +103,11 @@ fn message(event: &Event, plan: Option<&Plan>) -> Text {
             text
         }
         EventKind::Dispute(dispute) => {
-            let disputed = format_amounts(&dispute.amounts, currency);
+            let disputed = format_amounts(wording, &dispute.amounts, currency);
             titled("Disputed usage").with_words(&format!("An operator must confirm or void {disputed}."))
         }
         EventKind::Shard(shard) => {
-            let unknown = format_amounts(&shard.unknown, currency);
+            let unknown = format_amounts(wording, &shard.unknown, currency);
             titled("Emergency shard lost")
                 .with_words(&format!("Nobody reported its usage. Counted as used: {unknown}."))
         }
@@ -162,8 +176,13 @@ fn heading(title: &str, event: &v1::Event) -> Text {
 }
 
 /// `80.00 EUR of 100.00 EUR. At this pace it runs out on 21 December. It resets on 1 January.`
-fn progress_text(progress: &Progress, epoch_start_ms: Option<u64>, zone: &TimeZone) -> String {
-    let shown = |number| format_amount(progress.unit, number, progress.currency.as_deref());
+fn progress_text(
+    wording: &Wording,
+    progress: &Progress,
+    epoch_start_ms: Option<u64>,
+    zone: &TimeZone,
+) -> String {
+    let shown = |number| format_amount(wording, progress.unit, number, progress.currency.as_deref());
     let mut text = format!("{} of {}.", shown(progress.used), shown(progress.allowed));
     let is_short = |(start_ms, end_ms): (u64, u64)| end_ms.saturating_sub(start_ms) <= SHORT_EPOCH_MS;
     let date_format = if epoch_start_ms.zip(progress.epoch_end_ms).is_some_and(is_short) {
@@ -181,14 +200,18 @@ fn progress_text(progress: &Progress, epoch_start_ms: Option<u64>, zone: &TimeZo
     text
 }
 
-fn format_amounts(amounts: &Amounts, currency: Option<&str>) -> String {
-    amounts.iter().map(|(unit, number)| format_amount(unit, number, currency)).collect::<Vec<_>>().join(", ")
+fn format_amounts(wording: &Wording, amounts: &Amounts, currency: Option<&str>) -> String {
+    amounts
+        .iter()
+        .map(|(unit, number)| format_amount(wording, unit, number, currency))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// `50 000 tokens`, `1 250.50 EUR`. Money is cut to hundredths, unless it is less than 1.
-fn format_amount(unit: Unit, number: u64, currency: Option<&str>) -> String {
+fn format_amount(wording: &Wording, unit: Unit, number: u64, currency: Option<&str>) -> String {
     let (Unit::Micros, Some(currency)) = (unit, currency) else {
-        return format!("{} {unit}", grouped_wide(number.into()));
+        return format!("{} {}", grouped_wide(number.into()), wording.name_unit(unit));
     };
     let text = short_decimal(if number < MICROS_IN_ONE { number } else { number - number % 10_000 });
     let decimals = text.trim_start_matches(|digit| digit != '.');
@@ -202,10 +225,13 @@ mod tests {
 
     #[test]
     fn money_is_money() {
-        let shown =
-            [0, 1_200, 999_999, 1_250_509_999].map(|number| format_amount(Unit::Micros, number, Some("EUR")));
+        let shown = [0, 1_200, 999_999, 1_250_509_999]
+            .map(|number| format_amount(&Wording::USUAL, Unit::Micros, number, Some("EUR")));
         assert_eq!(shown, ["0.00 EUR", "0.0012 EUR", "0.999999 EUR", "1 250.50 EUR"]);
-        assert_eq!(format_amount(Unit::Tokens, 1_050_000, Some("EUR")), "1 050 000 tokens");
+        assert_eq!(format_amount(&Wording::USUAL, Unit::Tokens, 1_050_000, Some("EUR")), "1 050 000 tokens");
+        let mut named = Wording::USUAL;
+        named.unit_name = Some("credits".into());
+        assert_eq!(format_amount(&named, Unit::Tokens, 80, None), "80 credits");
     }
 
     #[test]
@@ -221,12 +247,12 @@ mod tests {
         };
         let tokyo = TimeZone::get("Asia/Tokyo").unwrap();
         assert_eq!(
-            progress_text(&progress, ms("2026-11-30T15:00:00Z"), &tokyo),
+            progress_text(&Wording::USUAL, &progress, ms("2026-11-30T15:00:00Z"), &tokyo),
             "8 tokens of 10 tokens. At this pace it runs out on 21 December. It resets on 1 January."
         );
         let of_a_day = Progress { runs_out_ms: None, ..progress };
         assert_eq!(
-            progress_text(&of_a_day, ms("2026-12-30T15:00:00Z"), &tokyo),
+            progress_text(&Wording::USUAL, &of_a_day, ms("2026-12-30T15:00:00Z"), &tokyo),
             "8 tokens of 10 tokens. It resets on 1 January at 00:00 JST."
         );
     }

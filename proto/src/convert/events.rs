@@ -6,6 +6,7 @@ use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress, REFUSING};
 use holdfast_ledger::ids::{ActorName, TenantId};
 use holdfast_ledger::labels::{AmountVersion, Labels, LineageId};
 use holdfast_ledger::plan::Override;
+use holdfast_ledger::plan::Wording;
 use holdfast_ledger::record::{FreezeScope, Lane};
 use holdfast_ledger::shard::{ShardEvent, ShardStep};
 use holdfast_ledger::unit::{Amounts, Unit};
@@ -17,6 +18,12 @@ use crate::json::instant;
 use crate::json::words::with_currency;
 use crate::v1;
 use crate::words::Word;
+
+/// As [`encode_event`], with the plan's name for the unit in its text.
+pub fn encode_worded_event(event: &Event, wording: &Wording) -> v1::Event {
+    let wire = encode_event(event);
+    v1::Event { text: wording.rename_in(&wire.text), ..wire }
+}
 
 /// Encodes an event with the fields of its kind and a text for people.
 pub fn encode_event(event: &Event) -> v1::Event {

@@ -6,6 +6,7 @@ use holdfast_ledger::answer::Reason;
 use holdfast_ledger::capacity::{LineRefusal, Waiting};
 
 use super::Failure;
+use super::wording::ASK_OPERATOR;
 
 const LINE: &str = "line";
 const WAITING: &str = "waiting";
@@ -31,7 +32,7 @@ impl Failure {
         failure.facts.retry_after_ms = rejection.retry_after_ms;
         if *is_behind_others {
             failure.message = format!(
-                "other requests wait for the limit {} and come first; wait longer, or ask an operator to raise the limit",
+                "other requests wait for the limit {} and come first; wait longer, or {ASK_OPERATOR}",
                 rejection.limit
             );
             failure = failure.with_metadata(LINE, true);

@@ -5,6 +5,7 @@ mod line;
 mod message;
 mod refusal;
 mod status;
+mod wording;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -9,6 +9,7 @@ use holdfast_ledger::plan::Level;
 use holdfast_ledger::usage::reversal::Obstacle;
 
 use super::Failure;
+use super::wording::{ASK_OPERATOR, RAISE_WITH};
 use crate::convert::events::format_amounts;
 use crate::convert::labels::subject_flags;
 use crate::field::FieldError;
@@ -177,12 +178,12 @@ fn describe_level(level: Level) -> &'static str {
     }
 }
 
-fn advise(rejection: &Rejection) -> &'static str {
+fn advise(rejection: &Rejection) -> String {
     match (rejection.reason, rejection.retry_after_ms) {
-        (Reason::NeverFits, _) => "send a smaller request, or ask an operator to raise the limit",
-        (Reason::Held, _) => "wait until they end",
-        (_, Some(_)) => "wait, or ask an operator to raise the limit",
-        (_, None) => "ask an operator to raise the limit",
+        (Reason::NeverFits, _) => format!("send a smaller request, or {ASK_OPERATOR}"),
+        (Reason::Held, _) => "wait until they end".to_owned(),
+        (_, Some(_)) => format!("wait, or {ASK_OPERATOR}"),
+        (_, None) => ASK_OPERATOR.to_owned(),
     }
 }
 
@@ -209,7 +210,7 @@ fn build_rejection_with_labels(rejection: &Rejection, lineage: &LineageId) -> Fa
     let command = format!("holdfast limit set {limit} AMOUNT{}", subject_flags(&lineage.into()));
     let mut failure = Failure::from(rejection);
     let problem = describe_rejection(rejection, &lineage.labels().to_string());
-    let message = format!("{problem}; an operator can raise it with `{command}`");
+    let message = format!("{problem}; {RAISE_WITH} `{command}`");
     // A status must fit into a header, also with the longest names.
     if message.len() <= MESSAGE_TEXT_BYTES_MAX {
         failure = Failure { message, ..failure }.with_metadata("raise", command);

@@ -1182,6 +1182,9 @@ pub struct GetQuotaResponse {
     /// Where the next page begins, for `page.after`. Empty: there are no more lines.
     #[prost(string, tag = "6")]
     pub next: ::prost::alloc::string::String,
+    /// The tier of the plan that the tenant is in, such as `pro`.
+    #[prost(string, optional, tag = "7")]
+    pub plan_tier: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A freeze: requests that it covers are refused until an operator lifts it.
 #[derive(Eq, Hash)]
@@ -1288,6 +1291,9 @@ pub struct QuotaLine {
     /// The labels that the limit is keyed by.
     #[prost(message, repeated, tag = "34")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// The plan's `unit_name`, for a limit on tokens. Set in the quota of a subject, and in the answers to commands.
+    #[prost(string, optional, tag = "35")]
+    pub unit_name: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Generated client implementations.
 pub mod quotas_client {
@@ -14207,6 +14213,17 @@ pub struct LastAudit {
     #[prost(uint64, tag = "4")]
     pub violations: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnitNameRequest {
+    /// Any member may answer, from what it has applied.
+    #[prost(bool, tag = "1")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnitNameResponse {
+    #[prost(string, optional, tag = "1")]
+    pub unit_name: ::core::option::Option<::prost::alloc::string::String>,
+}
 /// Generated client implementations.
 pub mod search_client {
     #![allow(
@@ -14445,6 +14462,31 @@ pub mod search_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Search", "Twins"));
             self.inner.unary(req, path, codec).await
         }
+        /// The plan's `unit_name`, also for callers who may not read the plan.
+        pub async fn unit_name(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnitNameRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UnitNameResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Search/UnitName",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Search", "UnitName"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -14517,6 +14559,16 @@ pub mod search_server {
             request: tonic::Request<super::SearchTwinsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SearchTwinsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// The plan's `unit_name`, also for callers who may not read the plan.
+        async fn unit_name(
+            &self,
+            request: tonic::Request<super::UnitNameRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UnitNameResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -14851,6 +14903,49 @@ pub mod search_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TwinsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Search/UnitName" => {
+                    #[allow(non_camel_case_types)]
+                    struct UnitNameSvc<T: Search>(pub Arc<T>);
+                    impl<T: Search> tonic::server::UnaryService<super::UnitNameRequest>
+                    for UnitNameSvc<T> {
+                        type Response = super::UnitNameResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnitNameRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Search>::unit_name(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UnitNameSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -20140,6 +20235,8 @@ pub mod methods {
         Method::new("/holdfast.v1.Search/LastAudit");
     pub const SEARCH_TWINS: Method<super::SearchTwinsRequest, super::SearchTwinsResponse> =
         Method::new("/holdfast.v1.Search/Twins");
+    pub const SEARCH_UNIT_NAME: Method<super::UnitNameRequest, super::UnitNameResponse> =
+        Method::new("/holdfast.v1.Search/UnitName");
     pub const PEOPLE_SIGN_IN: Method<super::SignInRequest, super::SignInResponse> =
         Method::new("/holdfast.v1.People/SignIn");
     pub const PEOPLE_SIGN_OUT: Method<super::SignOutRequest, super::SignOutResponse> =
@@ -20327,6 +20424,8 @@ crate::unary::messages! {
     TransferLeadershipResponse
     UnfreezeRequest
     UnfreezeResponse
+    UnitNameRequest
+    UnitNameResponse
     UpgradeStatusRequest
     UpgradeStatusResponse
     UsagePage

@@ -5,6 +5,7 @@ use holdfast_ledger::plan::Level;
 use holdfast_ledger::unit::Unit;
 
 use super::{ID_PATTERN, Instant, Labels, LaneName, LevelName, NAME_PATTERN, TierName, UnitName, instant};
+use crate::figures::refilling;
 use crate::words::Word;
 use crate::{documents, v1};
 
@@ -15,6 +16,8 @@ documents! {
         tenant: String = tenant.into(),
         #[schemars(length(min = 1, max = 256), pattern(NAME_PATTERN))]
         user: Option<String> = user.map(Into::into),
+        /// The tier of the plan that the tenant is in, such as `pro`
+        plan_tier?: Option<String> = quota.plan_tier.clone(),
         revision: u64 = quota.revision,
         generation: u64 = quota.generation,
         at: Instant = Instant(quota.at_ms),
@@ -32,9 +35,13 @@ documents! {
         level: Option<&'static str> = Level::of_number(row.level).map(Level::as_str),
         #[schemars(with = "UnitName")]
         unit: Option<&'static str> = Unit::of_number(row.unit).map(Unit::as_str),
+        /// The plan's name for the unit, such as `credits`
+        unit_name?: Option<String> = row.unit_name.clone(),
         #[schemars(with = "TierName")]
         tier: Option<&'static str> = Tier::of_number(row.tier).map(Tier::as_str),
         used: u64 = row.used,
+        /// Only for a bucket: what it lacks to be full. `used` has the same number, although a raised bucket was not used
+        refilling?: Option<u64> = refilling(row),
         held: u64 = row.held,
         limit: Option<u64> = row.limit,
         remaining: Option<u64> = row.remaining,

@@ -29,6 +29,8 @@ documents! {
         limit: Option<String> = by.map(|no| no.limit.to_string()),
         level: Option<LevelName> = by.map(|no| LevelName(no.level.number())),
         unit: Option<UnitName> = by.map(|no| UnitName(no.unit.number())),
+        /// The plan's name for the unit, such as `credits`
+        unit_name?: Option<String> = by.and(failure.unit_name()).map(Into::into),
         reset_at: Option<Instant> = by.and_then(|no| no.reset_at_ms).map(Instant),
         /// `null`: waiting does not help, or the time is not known
         retry_after_ms: Option<u64> = retry_after_ms,

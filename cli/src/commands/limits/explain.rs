@@ -263,7 +263,8 @@ fn check_missing_units(answer: &v1::ExplainResponse, request: &Request) -> Optio
         }
         (Some(_), true, None) => "the tokens have no price without a model; add --model".to_owned(),
         (None, lacks_money, _) if lacks_money || lacks(Unit::Tokens) => {
-            "some limits are not asked, since the request names no tokens; add --amount tokens=N".to_owned()
+            let tokens = crate::show::unit_name::of_tokens();
+            format!("some limits are not asked, since the request names no {tokens}; add --amount {tokens}=N")
         }
         _ => return None,
     };

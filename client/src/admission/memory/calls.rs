@@ -127,6 +127,7 @@ impl ClockedBook {
                 quota: Vec::new(),
             }));
         }
+        replies.iter_mut().for_each(|reply| reply.apply_wording(self.book.wording()));
         Ok(fast::write_answers(replies))
     }
 
@@ -175,11 +176,17 @@ impl ClockedBook {
         let subject = QuerySubject { tenant: tenant.as_ref(), user: user.as_ref(), labels: &labels };
         let lane = if request.shadow { Lane::Shadow } else { Lane::Enforced };
         let (rows, _) = self.book.quota_part_of(subject, lane, self.now_ms(), None, usize::MAX);
+        let mut lines: Vec<v1::QuotaLine> = rows.iter().map(Into::into).collect();
+        lines.iter_mut().for_each(|line| line.apply_wording(self.book.wording()));
         Ok(v1::GetQuotaResponse {
             revision: self.book.revision(),
             at_ms: self.now_ms(),
             generation: self.book.generation(),
-            lines: rows.iter().map(Into::into).collect(),
+            lines,
+            plan_tier: tenant
+                .as_ref()
+                .and_then(|tenant| self.book.plan_tier_of(tenant))
+                .map(ToString::to_string),
             freezes: tenant
                 .iter()
                 .flat_map(|tenant| self.book.freezes_of(tenant, user.as_ref()))

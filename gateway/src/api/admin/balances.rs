@@ -15,6 +15,8 @@ documents! {
     pub(super) struct SubjectLimits::of(
         tenant: Option<String>, user: Option<String>, quota: &v1::GetQuotaResponse, plan: Option<&Plan>
     ) {
+        /// The tier of the plan that the tenant is in, such as `pro`
+        plan_tier?: Option<String> = quota.plan_tier.clone(),
         limits: Vec<Balance> = list_balances(tenant.as_deref(), quota),
         freezes: Vec<Freeze> = quota.freezes.iter().map(Freeze::of).collect(),
         tenant: Option<String> = tenant,

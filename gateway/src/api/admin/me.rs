@@ -1,6 +1,7 @@
 //! `GET /api/me`: who the caller is, what it may do, and what it has left.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::PriceSource;
 use holdfast_client::usage::{ColumnType, Value as Cell};
@@ -25,9 +26,10 @@ use super::standing::{self, Standing};
 // A `let` before the braces is a local variable of the constructor.
 // A field `name?: T` is left out of the JSON if it is blank, such as `None`.
 documents! {
-    pub(super) struct Me::of(call: &Call, quota: &v1::GetQuotaResponse, in_force: Option<(u64, &Plan)>, standing: Option<Standing>)
+    pub(super) struct Me::of(call: &Call, quota: &v1::GetQuotaResponse, in_force: Option<(u64, &Arc<Plan>)>, standing: Option<Standing>)
         let (visitor, plan) = (&call.visitor, in_force.map(|(_, plan)| plan));
         let currency = plan.and_then(|plan| plan.currency.as_deref());
+        let unit_name = plan.and_then(|plan| call.policy_for(plan).extension().wording.unit_name.clone());
         let may = OPERATIONS.iter().filter(|operation| operation.rule().is_some_and(|rule| rule.admits(visitor.rights())));
     {
         name: String = visitor.name().into(),
@@ -45,6 +47,11 @@ documents! {
         key_days_max: Option<u64> = visitor.person.as_ref().map(|_| call.api.config.oidc.key_days_max.into()),
         now: Instant = Instant(quota.at_ms),
         currency: Option<String> = currency.map(Into::into),
+        /// False for an ordinary API: the plan has no prices, and it names its own unit or the gateway has no provider
+        has_models: bool = plan.is_some_and(|plan| plan.prices.is_some()) || (unit_name.is_none() && has_provider(call)),
+        has_provider: bool = has_provider(call),
+        /// The plan's name for tokens, such as `credits`
+        unit_name: Option<String> = unit_name,
         left: Option<Left> = currency.and_then(|currency| find_money_left(&quota.lines, currency)),
         /// `null`: the caller has no tenant, or the plan has no route for chats
         standing: Option<Standing> = standing,
@@ -137,8 +144,12 @@ pub(super) async fn get(call: &Call) -> Answer<Me> {
         }
         None => None,
     };
-    let in_force = in_force.as_ref().map(|(generation, plan)| (*generation, plan.as_ref()));
+    let in_force = in_force.as_ref().map(|(generation, plan)| (*generation, plan));
     Ok(Me::of(call, &quota, in_force, standing))
+}
+
+fn has_provider(call: &Call) -> bool {
+    call.api.upstreams.borrow().iter().next().is_some()
 }
 
 fn key_tenants(call: &Call) -> Vec<String> {

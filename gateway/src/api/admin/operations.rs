@@ -90,6 +90,8 @@ operations! {
     setTenant "PUT /api/admin/tenants/{tenant}" (tenants::NewRecord) if "match" = tenants::set, "Replaces the record of a tenant";
     removeTenant "DELETE /api/admin/tenants/{tenant}" if "match" = tenants::remove,
         "Removes the record that was set, so that the plan's counts again";
+    setTenantTier "PUT /api/admin/tenants/{tenant}/tier" (tenants::NewTier) = tenants::set_tier,
+        "Moves a tenant to a tier of the plan, and keeps the rest of its record";
     setTenantLabels "PATCH /api/admin/tenants/{tenant}/labels" (tenants::NewLabels) = tenants::set_labels,
         "Sets labels of a tenant. Null gives a label the plan's value again";
     listWebhooks "GET /api/admin/webhooks" ? "tenant after most" = webhooks::list, "The webhooks of tenants. With the tenant `{platform}`: that of the platform, or none";

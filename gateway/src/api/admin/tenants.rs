@@ -19,7 +19,7 @@ use super::condition::CurrentVersion;
 use super::fields::{self, Name, Quantity, name, optional_name};
 use super::problem::{Answer, Problem, allow_not_found};
 use super::reply::TaggedReply;
-use crate::review::twins;
+use crate::review::{effects, twins};
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.
@@ -134,6 +134,34 @@ pub(super) async fn set(call: &Call, NewRecord { tier, limits, users }: NewRecor
     let tenant: TenantId = call.parse_path_name("tenant")?;
     let warnings = twins::warn_of_record(&call.client, tenant.as_str(), &record).await;
     Ok(add_warnings(change(call, Some(&record)).await?, &warnings))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(extend("required" = ["tier"]))]
+pub(super) struct NewTier {
+    /// Null: the plan's default tier
+    #[serde(deserialize_with = "Option::deserialize")]
+    tier: Option<Name>,
+}
+
+pub(super) async fn set_tier(call: &Call, NewTier { tier }: NewTier) -> Answer<Changed> {
+    let tenant: TenantId = call.parse_path_name("tenant")?;
+    let tier = optional_name("tier", tier.as_deref())?;
+    let actor = call.actor()?;
+    let plan = call.require_plan().await?;
+    let mut record = TenantRecord::default();
+    let mut warnings = twins::warn_of_record(&call.client, tenant.as_str(), &record).await;
+    let edit = |current: &mut TenantRecord| {
+        current.tier.clone_from(&tier);
+        record = current.clone();
+    };
+    // All tenants share one generation, so changes at the same time would only make each other start again.
+    let turn = call.api.tier_changes.lock().await;
+    let answer = call.client.change_tenant(tenant.as_str(), None, actor.as_str(), edit).await?;
+    drop(turn);
+    warnings.extend(effects::warn_of_tier(&call.client, &plan, tenant.as_str(), &record).await);
+    Ok(add_warnings(Changed::published(&answer), &warnings))
 }
 
 fn add_warnings(mut changed: Changed, warnings: &[String]) -> Changed {

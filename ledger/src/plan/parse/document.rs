@@ -10,6 +10,7 @@ use super::reader::{Fields, PlanNode, Problems, shorten};
 use super::records::{Declarations, read_overrides, read_record};
 use super::routes::read_routes;
 use super::scalars::{note_currency, read_duration_ms, read_integer, read_name, read_percent};
+use super::wording::read_wording;
 use super::{PLAN_SCHEMA, ZoneData};
 use crate::ids::{TenantId, TierId};
 use crate::labels::{KEY, Labels};
@@ -21,9 +22,11 @@ use crate::limits::{
 use crate::plan::{Ceilings, Limit, Overrides, Plan, PlanExtension, TenantRecord};
 use crate::rules::{NEIGHBOURS, STATEMENTS_KEPT};
 
-const KEYS: [&str; 15] = [
+const KEYS: [&str; 17] = [
     "schema",
     "currency",
+    "unit_name",
+    "refusal_advice",
     "prices",
     "allowed_models",
     "id_window",
@@ -50,6 +53,8 @@ pub(super) fn read_plan(
     read_schema(&fields, problems, PLAN_SCHEMA, true);
     let currency = fields.get("currency").and_then(|node| read_currency(node, problems));
     let currency_text = currency.as_deref();
+    extension.wording = read_wording(&fields, problems);
+    problems.wording = extension.wording.clone();
 
     // Labels, limits and the names of tiers are read early, because later sections refer to them.
     let labels = fields

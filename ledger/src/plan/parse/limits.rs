@@ -9,6 +9,7 @@ use super::matching::read_limit_match;
 use super::reader::{Fields, PlanNode, Problems, shorten};
 use super::rules::read_rule;
 use super::scalars::{read_amount, read_percent, read_word};
+use super::wording::read_unit;
 use crate::ids::LimitId;
 use crate::labels::KEY;
 use crate::limits::{LIMITS_PER_PLAN_MAX, NOTIFY_THRESHOLDS_MAX};
@@ -74,9 +75,7 @@ fn read_limit(
     declared: &DeclaredLabels,
 ) -> Option<(Limit, LimitExtension)> {
     let fields = node.fields(problems, &KEYS);
-    let words = Unit::ALL.map(Unit::as_str);
-    let unit = fields.require(problems, "unit").and_then(|node| read_word(node, problems, &words));
-    let unit = unit.and_then(|word| word.parse::<Unit>().ok());
+    let unit = fields.require(problems, "unit").and_then(|node| read_unit(node, problems));
     let scope = fields.require(problems, "scope").and_then(|node| read_scope(node, problems, declared));
     let (matches, audience, upstreams) =
         fields.get("match").map(|node| read_limit_match(node, problems, declared)).unwrap_or_default();

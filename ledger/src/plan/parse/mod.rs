@@ -25,6 +25,7 @@ mod routes;
 mod rules;
 mod scalars;
 mod suggest;
+mod wording;
 
 use reader::{PlanNode, Problems, read_tree};
 pub use suggest::did_you_mean;

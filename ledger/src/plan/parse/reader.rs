@@ -28,6 +28,8 @@ pub(super) fn read_tree(text: &str) -> Result<Node, PlanError> {
 pub(super) struct Problems {
     errors: Vec<PlanError>,
     pub needs: Needs,
+    /// The plan's names of units, which the document and the problems use.
+    pub wording: crate::plan::Wording,
 }
 
 impl Problems {

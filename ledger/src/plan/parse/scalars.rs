@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use super::reader::{PlanNode, Problems, shorten};
+use super::wording::list_unit_names;
 use crate::limits::DURATION_MS_MAX;
 use crate::rules::{Need, PLAIN_CHANGES, PRICE_CLASSES};
 use crate::unit::{Amounts, Unit};
@@ -245,15 +246,15 @@ pub(super) fn read_amounts(
 ) -> Amounts {
     let mut amounts = Amounts::NONE;
     for (entry, node) in node.entries(problems, "a mapping from units to amounts") {
-        let Ok(unit) = entry.key.parse::<Unit>() else {
-            let hint = problems.hint(&entry.key, Unit::ALL.map(Unit::as_str));
-            problems.add(
-                entry.line,
-                node.path,
-                format!("is not a unit (requests, tokens, slots, micros){hint}"),
-            );
+        let Some(unit) = problems.wording.find_unit(&entry.key) else {
+            let hint = problems.hint(&entry.key, list_unit_names(problems));
+            let names = list_unit_names(problems).join(", ");
+            problems.add(entry.line, node.path, format!("is not a unit ({names}){hint}"));
             continue;
         };
+        if problems.wording.unit_name.is_some() && amounts.get(unit).is_some() {
+            node.complain(problems, "is given twice, under both names of the unit; remove one");
+        }
         if let Some(amount) = read_amount(&node, problems, unit, currency) {
             match check_bounds(amount, least, u64::MAX, "") {
                 Ok(amount) => amounts.set(unit, Some(amount)),

@@ -9,7 +9,7 @@ use futures_util::stream::{Stream, unfold};
 use holdfast_ceiling::Permit;
 use holdfast_ledger::event::Event;
 use holdfast_ledger::ids::TenantId;
-use holdfast_proto::convert::events::encode_event;
+use holdfast_proto::convert::events::{encode_event, encode_worded_event};
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tokio::sync::watch;
@@ -123,7 +123,8 @@ impl EventStream {
             // The message is also sent if the filter has removed all its events, so that the caller learns the new
             // position.
             if has_advanced {
-                let events = events.iter().map(|event| encode_event(event)).collect();
+                let wording = self.cx.replica().wording();
+                let events = events.iter().map(|event| encode_worded_event(event, &wording)).collect();
                 return Some(Ok(v1::WatchEventsResponse { events, next }));
             }
             if self.ended {

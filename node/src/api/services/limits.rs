@@ -237,13 +237,19 @@ impl LimitsService {
                     explanation.skipped.retain(|(id, _)| permissions.sees_all() || is_for_all(id));
                     let person_warning =
                         user.and_then(|user| warn_of_stopped_person(permissions, book, tenant, user));
-                    Ok(v1::ExplainResponse {
+                    let mut answer = v1::ExplainResponse {
                         revision,
                         at_ms,
                         generation,
                         person_warning,
                         ..(&explanation).into()
-                    })
+                    };
+                    if let Err(refusal) = &explanation.decision {
+                        let mut failure = Failure::from(refusal);
+                        failure.apply_wording(book.wording());
+                        answer.decision = Some(v1::explain_response::Decision::Refused(failure.into()));
+                    }
+                    Ok(answer)
                 }
                 Err(refusal) => Err(Failure::from(&refusal).at_revision(revision)),
             }

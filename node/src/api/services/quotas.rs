@@ -156,6 +156,7 @@ impl QuotasService {
                 revision: book.revision(),
                 at_ms: now_ms.max(book.clock_ms()),
                 generation: book.generation(),
+                plan_tier: tenant.and_then(|tenant| book.plan_tier_of(tenant)).map(ToString::to_string),
                 freezes: freezes.take(QUOTA_FREEZES_MAX).map(v1::FreezeInForce::from).collect(),
                 ..Default::default()
             };
@@ -163,12 +164,14 @@ impl QuotasService {
         });
 
         // Add one part after the other, until the page is full or no part is left.
+        let wording = self.cx.replica().wording();
         let mut bytes = answer.encoded_len();
         // Where the latest part began. `None` during the first part.
         let mut part_start = None;
         loop {
             let quotas_before = answer.lines.len();
             answer.lines.extend(quotas.iter().map(v1::QuotaLine::from));
+            answer.lines[quotas_before..].iter_mut().for_each(|line| line.apply_wording(&wording));
             bytes += count_encoded_bytes(&answer.lines[quotas_before..]);
             // The latest part does not fit into the message, so the next page begins with it.
             if part_start.is_some() && bytes > QUOTAS_BYTES_MAX {

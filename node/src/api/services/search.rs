@@ -75,6 +75,13 @@ impl v1::search_server::Search for SearchService {
         self.cx.answer(self.find_twins(request).await)
     }
 
+    async fn unit_name(
+        &self,
+        request: Request<v1::UnitNameRequest>,
+    ) -> Result<Response<v1::UnitNameResponse>, Status> {
+        self.cx.answer(self.read_unit_name(request).await)
+    }
+
     async fn last_audit(
         &self,
         _: Request<v1::LastAuditRequest>,
@@ -261,6 +268,15 @@ impl SearchService {
             Ok(v1::SearchTenantsResponse { at_ms: reader.at_ms, tenants, total: found.len() as u64, next })
         })
         .await
+    }
+
+    async fn read_unit_name(
+        &self,
+        request: Request<v1::UnitNameRequest>,
+    ) -> Result<v1::UnitNameResponse, Failure> {
+        let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
+        self.cx.wait_for_read_point(request.get_ref().stale, at).await?;
+        Ok(v1::UnitNameResponse { unit_name: self.cx.replica().wording().unit_name })
     }
 
     async fn find_twins(
@@ -463,9 +479,7 @@ fn matches_labels(key: &LineageId, filter: &LineageId) -> bool {
 }
 
 fn describe(book: &Book, tenant: &TenantId, at_ms: u64) -> v1::FoundTenant {
-    let set = book.tenant(tenant).and_then(|version| version.record.as_deref());
-    let tier =
-        book.plan().and_then(|published| published.plan.tier_of(published.plan.record_for(tenant, set)));
+    let tier = book.plan_tier_of(tenant);
     let (quotas, _) =
         book.quota_part_of(QuerySubject::new(Some(tenant), None), Lane::Enforced, at_ms, None, 0);
     let totals = quotas.iter().filter(|quota| quota.epoch_start_ms.is_some());

@@ -17,6 +17,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, Stream, StreamExt, unfold};
 use holdfast_ceiling::{Full, Permit};
 use holdfast_ledger::cache::prefetch_shared;
+use holdfast_ledger::plan::Wording;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::fast::{self, DecodedCommand, Detail, Reply};
 use holdfast_proto::limits::BATCH_COMMANDS_MAX;
@@ -296,6 +297,10 @@ impl<W: Wire> Batch<W> {
             && let Some(Some(outcome)) = self.under_way.next().now_or_never()
         {
             self.answer(outcome, &mut answers);
+        }
+        let wording = self.cx.replica().wording();
+        if wording != Wording::USUAL {
+            answers.iter_mut().for_each(|reply| reply.apply_wording(&wording));
         }
         self.ready.extend(encode_messages::<W>(answers));
     }

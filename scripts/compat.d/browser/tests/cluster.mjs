@@ -142,13 +142,13 @@ with subprocess.Popen(sys.argv[1:], stdout=terminal), contextlib.suppress(OSErro
         os.write(1, shown)
 `;
 
-/** `holdfast up` on a terminal, in an empty home folder, with these environment variables. */
-export async function startUp(variables) {
+/** `holdfast up` on a terminal, in an empty home folder, with these environment variables and flags. */
+export async function startUp(variables, ...flags) {
   const env = { PATH: process.env.PATH, HOME: mkdtempSync(join(WORK, "up-")), HOLDFAST_LOG_LEVEL: "debug", ...variables };
   for (const port of ["GATEWAY", "CLIENT", "PEER", "HTTP"]) env[`HOLDFAST_${port}_LISTEN`] = await freeAddress();
   const log = join(env.HOME, "up.log");
   const stdio = ["pipe", "pipe", openSync(log, "a")];
-  const child = spawn("python3", ["-c", ON_TERMINAL, HOLDFAST_BIN, "up", "--stop-with-stdin"], { env, stdio });
+  const child = spawn("python3", ["-c", ON_TERMINAL, HOLDFAST_BIN, "up", "--stop-with-stdin", ...flags], { env, stdio });
   const ended = once(child, "exit");
   const stop = () => (child.stdin.end(), ended);
   const said = () => readFileSync(log, "utf8");

@@ -217,6 +217,7 @@ async fn apply_document(
         eprint!("{remarks_text}");
     }
     let answer = publish(&client, document, expected_generation, force).await?;
+    money::load_unit_name(settings, &client).await;
     let (result, changes) = add_changes(&answer, &diff, &before, &Money::new(Plan::parse(document).ok()));
     let result = document! { ..result, ..remarks, };
     settings.output.show(&result, || published_text(&answer, &file.display().to_string()) + &changes)?;
@@ -423,6 +424,7 @@ async fn diff(settings: &Settings, file: Option<&Path>, from: Option<u64>, to: O
         return settings.output.show(&document, || "no difference\n".to_owned());
     }
     // The plans may have different currencies.
+    money::load_unit_name(settings, &client).await;
     let before = Money::new(try_get_plan(&client, from).await);
     let after = Money::new(if plan.is_some() { plan } else { try_get_plan(&client, to).await });
     let changes = changes_text(&answer.changes, &before, &after);

@@ -107,10 +107,18 @@ async fn change(settings: &Settings, client: &Client, args: &Args) -> Outcome {
     let entry = v1::TenantEntry { tenant: args.tenant.clone(), record: Some((&record).into()) };
     let document = document! { ..json::Changed::published(&answer), ..entry_document(&entry, &[]), };
     let money = crate::commands::money::load_table_format(settings, client, true).await;
-    let warnings = match args.tenant.parse() {
+    let mut warnings = match args.tenant.parse() {
         Ok(tenant) => file::list_hidden_amount_warnings(client, &tenant, &before, &record, &money).await,
         Err(_) => Vec::new(),
     };
+    if before.tier != record.tier
+        && limits.is_empty()
+        && let Ok(plan) = calls::read_active_plan(client).await
+    {
+        warnings.extend(
+            holdfast_gateway::review::effects::warn_of_tier(client, &plan, &args.tenant, &record).await,
+        );
+    }
     warnings::show(settings, document, &warnings, || {
         let what = format!("the record of {}", args.tenant);
         let hidden = if answer.changed { hidden_text(&args.tenant, &money) } else { String::new() };

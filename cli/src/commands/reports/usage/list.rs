@@ -15,6 +15,7 @@ use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
 use crate::output::{document, group_digits};
 use crate::settings::Settings;
+use crate::show::unit_name;
 use crate::show::{format_signed, instant, name, one_line, request_text, signed_amount, signed_money};
 
 /// Options of `usage list`.
@@ -43,6 +44,7 @@ pub struct Args {
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let client = calls::client(settings)?;
     let selection = args.selection.read(&client).await?;
+    crate::commands::money::load_unit_name(settings, &client).await;
     let mut warnings = list_name_warnings(&client, &selection, &[]).await;
     if let Some(id) = &args.id {
         return show_request(settings, &client, selection, id, &args.gateway_url, args.most, warnings).await;
@@ -54,7 +56,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         rows_max: args.most,
         ..Default::default()
     };
-    let titles = ["row", "time", "kind", "who", "model", "tokens", "cost", "id or detail"];
+    let titles = ["row", "time", "kind", "who", "model", unit_name::of_tokens(), "cost", "id or detail"];
     let mut list = Listing::new(settings.output, "rows", titles);
     let (rows, next, coverage) = read(&client, request).await?;
     warnings.extend(coverage.as_ref().and_then(v1::UsageCoverage::warning));
@@ -115,7 +117,7 @@ fn cells(row: &v1::UsageRow) -> [String; 8] {
         user => format!("{}/{}", name(&row.tenant), name(user)),
     };
     let detail = match (&row.event, &row.statement) {
-        (Some(event), _) => format!("{} {}", event.kind, event.text),
+        (Some(event), _) => format!("{} {}", event.kind, unit_name::rename_in(&event.text)),
         (_, Some(statement)) => {
             statement.subject.as_ref().map(|subject| subject.limit.clone()).unwrap_or_default()
         }

@@ -13,6 +13,7 @@ use crate::export::failure;
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Rows, document};
 use crate::settings::Settings;
+use crate::show::unit_name;
 use crate::show::{format_signed, instant, name, one_line, signed_amount, signed_money, unit};
 
 /// Options of `usage report`.
@@ -41,6 +42,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     }
     let client = calls::client(settings)?;
     let selection = options.read(&client).await?;
+    crate::commands::money::load_unit_name(settings, &client).await;
     let mut warnings = list_name_warnings(&client, &selection, &by).await;
     let from_ms = selection.from_ms;
     let until_ms = selection.until_ms;
@@ -111,7 +113,12 @@ fn as_table(by: &[String], rows: &[v1::UsageLine]) -> String {
     if rows.is_empty() {
         return "no usage found\n".to_owned();
     }
-    let mut table = Rows::new(by.iter().map(String::as_str).chain(["requests", "refused", "tokens", "cost"]));
+    let mut table = Rows::new(by.iter().map(String::as_str).chain([
+        "requests",
+        "refused",
+        unit_name::of_tokens(),
+        "cost",
+    ]));
     let mut add = |values: Vec<String>, currency: &str, [requests, refused, tokens, micros]: [i128; 4]| {
         let cost =
             if micros == 0 && currency.is_empty() { String::new() } else { signed_money(micros, currency) };

@@ -3,6 +3,7 @@
 //! The gateway stops first, since it needs the node to settle the requests that it drains.
 
 mod directory;
+mod first_plan;
 mod follow;
 mod providers;
 mod setup;
@@ -19,6 +20,7 @@ use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
 use self::directory::{Directory, GATEWAY_KEY, IDS_SECRET};
+use self::first_plan::PlanKind;
 use self::follow::FollowedFile;
 use super::reload::reload_each;
 use crate::commands::access::console::{LINK_MINUTES, new_link};
@@ -44,6 +46,9 @@ pub struct Args {
     /// Listen for callers on this address, IP:PORT [default: 127.0.0.1:8080]
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
+    /// The plan that a new installation begins with [default: llm]
+    #[arg(long, value_name = "KIND")]
+    plan: Option<PlanKind>,
     /// Stop when standard input closes. For programs that start this one and must not leave it running
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -83,12 +88,21 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         let path = directory.path.clone();
         let endpoint = endpoint.clone();
         let started = setup::complete_gateway_config(user_config, &path, &endpoint)?;
+        let mut has_provider = !provider_names.is_empty();
         let next_config = move || {
             file.wait_for_change();
             Some(setup::load_user_config(Some(&file.path), args.listen).and_then(|(config, warnings)| {
                 for warning in &warnings {
                     tracing::warn!("{warning}");
                 }
+                // An editor may leave the file empty for a moment.
+                if has_provider && config.upstreams.is_empty() {
+                    return Err(Failure::new(
+                        Kind::Configuration,
+                        "no provider is set; to run without any, restart",
+                    ));
+                }
+                has_provider = !config.upstreams.is_empty();
                 setup::complete_gateway_config(config, &path, &endpoint)
             }))
         };
@@ -126,14 +140,19 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
                 grown.advise("Run it with `holdfast serve` and `holdfast gateway` (docs/start/grow.md).")
             );
         }
-        let client = setup::prepare_ledger(&endpoint, &admin_secret, &directory).await?;
+        let (client, kind) = setup::prepare_ledger(&endpoint, &admin_secret, &directory, args.plan).await?;
+        match (kind, provider_names.is_empty()) {
+            (PlanKind::Llm, true) => tracing::warn!("{}", providers::NONE_IS_SET),
+            (PlanKind::Api, false) => tracing::warn!("{}", providers::SHARES_UNIT),
+            _ => {}
+        }
         // The link signs its user in as an admin. Print it only to a terminal, since other output may end up in a log.
         let is_interactive = std::io::stdout().is_terminal() && !settings.output.is_json();
         let link = if is_interactive { new_link(&client, &url).await.ok() } else { None };
         client.close().await;
         directory.mark_founded().map_err(start_failure)?;
         let _announced = Installation::announce(&directory.path, &endpoint, &url).map_err(start_failure)?;
-        let greeting = || print_welcome(settings, &directory, &endpoint, &url, &provider_names, link);
+        let greeting = || print_welcome(settings, &directory, &endpoint, &url, &provider_names, kind, link);
         serve(gateway, GatewayStop::listen(args.stop_with_stdin)?, node_ended.clone().map(drop), greeting)
             .await
     };
@@ -174,6 +193,7 @@ fn print_welcome(
     endpoint: &str,
     url: &str,
     providers: &[String],
+    kind: PlanKind,
     link: Option<String>,
 ) -> Outcome {
     let path = directory.path.display().to_string();
@@ -183,11 +203,17 @@ fn print_welcome(
         || "To get started, run `holdfast console` and open the link that it prints.".to_owned(),
         |link| format!("To get started, open this link. It works once, within {LINK_MINUTES} minutes; `holdfast console` makes a new one.\n\n  {link}"),
     );
+    let addresses = match kind {
+        PlanKind::Api => format!("HTTP API   {url} (HOLDFAST_URL)"),
+        PlanKind::Llm => format!(
+            "base URL   {url}/v1 (OPENAI_BASE_URL)\n             {url} (ANTHROPIC_BASE_URL)\n  providers  {}",
+            if providers.is_empty() { "none".to_owned() } else { providers.join(", ") }
+        ),
+    };
     let text = || {
         format!(
-            "Holdfast is running. Ctrl-C stops it.\n\n  base URL   {url}/v1 (OPENAI_BASE_URL)\n             {url} (ANTHROPIC_BASE_URL)\n  providers  {}\n  console    {url}/console/\n  \
-             admin key  {key}\n  data       {path}\n\n{next}\n",
-            providers.join(", ")
+            "Holdfast is running. Ctrl-C stops it.\n\n  {addresses}\n  console    {url}/console/\n  \
+             admin key  {key}\n  data       {path}\n\n{next}\n"
         )
     };
     settings.output.show_one(&document, text).map(drop)

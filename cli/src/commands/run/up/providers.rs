@@ -71,6 +71,15 @@ const UNUSED: [&str; 7] = [
     "OPENAI_PROJECT_ID",
 ];
 
+/// For somebody who has started without a provider, and may have forgotten its key.
+pub const NONE_IS_SET: &str = "no provider is set, so requests for models fail. Set OPENAI_API_KEY, ANTHROPIC_API_KEY or GEMINI_API_KEY, \
+    or OPENAI_BASE_URL for a server of your own (docs/start/one-server.md). To limit your own API instead, run \
+    `holdfast up --plan api` on an unused directory (docs/guides/own-api.md)";
+
+/// For somebody who limits an ordinary API, and happens to have a provider's key in the environment.
+pub const SHARES_UNIT: &str = "a provider is set, but the plan is for an ordinary API: each token of a model counts as one of the plan's \
+    units, and has no price. If you do not want to forward to models, unset the provider's variables";
+
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
 }
@@ -112,15 +121,7 @@ pub fn from_environment(listen: SocketAddr) -> Outcome<Vec<Upstream>> {
         }
         upstreams.push(upstream);
     }
-    let advice = "Set OPENAI_API_KEY, ANTHROPIC_API_KEY or GEMINI_API_KEY, or OPENAI_BASE_URL for a server of your own (docs/start/one-server.md).";
-    let problem = || {
-        ["no provider is set".to_owned()]
-            .into_iter()
-            .chain(describe_ignored_variables(&[], false))
-            .collect::<Vec<_>>()
-            .join("; ")
-    };
-    if upstreams.is_empty() { Err(config_failure(problem(), advice)) } else { Ok(upstreams) }
+    Ok(upstreams)
 }
 
 /// Checks a provider's URL from the environment variable `source`.

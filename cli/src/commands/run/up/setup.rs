@@ -14,8 +14,8 @@ use holdfast_node::config::{AccessMode, NodeConfig};
 use holdfast_node::storage::{Identity, RealDisk};
 
 use super::directory::{Directory, GATEWAY_KEY, IDS_SECRET};
+use super::first_plan::{self, PlanKind};
 use super::providers;
-use crate::commands::limits::plan::first;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::show::bytes_hex;
 use crate::{calls, service};
@@ -76,6 +76,7 @@ pub fn load_user_config(
         let single = Failure::new(Kind::Configuration, "`holdfast up` does not read the table [upstream]");
         return Err(single.advise("Write [[upstreams]] instead, with a name and a url."));
     }
+    config.only_listed_upstreams = true;
     let file_has_upstreams = !config.upstreams.is_empty();
     if !file_has_upstreams {
         let listen = config.listen.parse().map_err(|_| Failure::usage("listen must be IP:PORT"))?;
@@ -110,14 +111,18 @@ pub fn complete_gateway_config(
     service::validate_config(config)
 }
 
-/// Publishes the first plan if the ledger has none, and gives the gateway a new key if its key does not work. Returns the admin's client.
-pub async fn prepare_ledger(endpoint: &str, admin: &str, directory: &Directory) -> Outcome<Client> {
+/// Publishes the first plan if the ledger has none, and gives the gateway a new key if its key does not work. Returns the admin's client,
+/// and the kind of the active plan.
+pub async fn prepare_ledger(
+    endpoint: &str,
+    admin: &str,
+    directory: &Directory,
+    chosen: Option<PlanKind>,
+) -> Outcome<(Client, PlanKind)> {
     let failed = |error: CallError| calls::failure("setting up the ledger", error);
     let client =
         Client::builder([endpoint]).token(admin).deadline(LEDGER_WAIT).connect_lazy().map_err(failed)?;
-    if client.plans().await.map_err(failed)?.plans.is_empty() {
-        first::publish(&client, None, "up", str::to_owned).await.map_err(failed)?;
-    }
+    let kind = first_plan::publish(&client, chosen).await.map_err(failed)?;
     // Check that the key exists before trying its secret, because an unknown secret would log a failed sign-in.
     if client.credential(GATEWAY).await.is_err()
         || client.with_token(&directory.secret(GATEWAY_KEY, GATEWAY)?).map_err(failed)?.plans().await.is_err()
@@ -132,5 +137,5 @@ pub async fn prepare_ledger(endpoint: &str, admin: &str, directory: &Directory) 
         };
         client.set_credential(&SetCredential { id, credential, actor }).await.map_err(failed)?;
     }
-    Ok(client)
+    Ok((client, kind))
 }

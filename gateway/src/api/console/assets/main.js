@@ -5,7 +5,7 @@ import { Problem, call, documentOf } from "./app/api.js";
 import { frame, restoreTheme } from "./app/frame.js";
 import { may, me, readMe } from "./app/session.js";
 import { signInPage, takeFailure, useLink } from "./app/sign-in.js";
-import { VIEWS, offered } from "./app/views.js";
+import { existing, offered } from "./app/views.js";
 import { coverageBanner } from "./panels/range.js";
 import { empty, heading, notify, stack } from "./parts/blocks.js";
 import { closeDialogs } from "./parts/dialog.js";
@@ -20,7 +20,7 @@ const root = /** @type {HTMLElement} */ (document.getElementById("page"));
 let ways;
 /** @type {ReturnType<typeof frame> | undefined} */
 let framed;
-let shownName = "";
+let shownFrameId = "";
 let turn = 0;
 
 /** @param {string} [message] */
@@ -106,15 +106,16 @@ async function show() {
     if (!framed) return replace(root, h("main", { class: "centered" }, stack(h("h1", {}, "Holdfast"), problemBox(error, refresh))));
   }
   if (own !== turn) return;
-  if (!framed || shownName !== me.name) {
+  const frameId = `${me.has_models} ${me.name}`;
+  if (!framed || shownFrameId !== frameId) {
     framed = frame(ways, offered(), signOut);
-    shownName = me.name;
+    shownFrameId = frameId;
     replace(root, framed.element);
   }
   if (!here().view) history.replaceState(null, "", addressOf(offered()[0]?.id ?? "mine"));
   const { main, mark } = framed;
   const { view: id, parameters } = here();
-  const view = VIEWS.find((one) => one.id === id);
+  const view = existing().find((one) => one.id === id);
   mark(view?.below ?? id);
   const banner = coverageBanner();
   const content = h("div", { class: "view" }, contentOf(view, parameters));

@@ -71,6 +71,7 @@ export type Balance = {
   limit: Count | null;
   model?: string;
   ratio: number;
+  refilling?: Count;
   region?: string;
   remaining: Count | null;
   reset_at: Instant | null;
@@ -79,6 +80,7 @@ export type Balance = {
   suspended: boolean;
   tier: TierName;
   unit: UnitName;
+  unit_name?: string;
   used: Count;
 };
 
@@ -241,6 +243,7 @@ export type ExplainedRefusal = {
   reset_at: Instant | null;
   retry_after_ms: Count | null;
   unit: UnitName | null;
+  unit_name?: string;
 };
 
 export type Explanation = {
@@ -428,6 +431,7 @@ export type Limit = {
   limit: Count | null;
   model?: string;
   ratio: number;
+  refilling?: Count;
   region?: string;
   remaining: Count | null;
   reset_at: Instant | null;
@@ -435,6 +439,7 @@ export type Limit = {
   suspended: boolean;
   tier: TierName;
   unit: UnitName;
+  unit_name?: string;
   used: Count;
 };
 
@@ -463,6 +468,8 @@ export type Me = {
   currency: string | null;
   display_name: string | null;
   freezes: Array<Freeze>;
+  has_models: boolean;
+  has_provider: boolean;
   key_days_max: Count | null;
   key_prefix: string | null;
   key_tenants: Array<string>;
@@ -477,6 +484,7 @@ export type Me = {
   role: RoleName;
   standing: Standing | null;
   tenant: string | null;
+  unit_name: string | null;
   user: string | null;
 };
 
@@ -891,6 +899,7 @@ export type SubjectLimits = {
   freezes: Array<Freeze>;
   limits: Array<Balance>;
   next: string | null;
+  plan_tier?: string;
   tenant: string | null;
   user: string | null;
 };

@@ -2,20 +2,23 @@
 
 import { toQuery } from "../app/address.js";
 import { send } from "../app/api.js";
-import { isOperator, now } from "../app/session.js";
+import { isOperator, me, now } from "../app/session.js";
 import { field, input, select } from "../parts/controls.js";
 import { ask } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { sum } from "../parts/plot.js";
 import { queryOf, whoText } from "../text/names.js";
 import { DAY_MS, HOUR_MS } from "../text/times.js";
-import { fromTyped, numberTyped, toTyped, unitName, withUnit } from "../text/units.js";
+import { fromTyped, isBucket, numberTyped, toTyped, unitName, withUnit } from "../text/units.js";
 import { newUlid, reasonField } from "./common.js";
 
 /** @import { Line, Subject } from "../app/types.js" */
 
 /** @param {Line} line */
-const standing = (line) => h("p", { class: "soft" }, `${withUnit(line.used, line.unit)} of ${withUnit(line.limit, line.unit)} are used.`);
+function standing(line) {
+  const [amount, state] = isBucket(line) ? [line.remaining, "available"] : [line.used, "used"];
+  return h("p", { class: "soft" }, `${withUnit(amount, line.unit)} of ${withUnit(line.limit, line.unit)} are ${state}.`);
+}
 
 /** @param {Line} line */
 const titleOf = (line) => `${line.id} of ${whoText(line.subject)}`;
@@ -146,8 +149,10 @@ export function endBoost(line, id) {
   ask({ title: `End the boost of ${titleOf(line)}`, content, confirm: "End boost", doubt, act });
 }
 
-const NO_COST =
-  "This changes only this limit, and no report’s cost. To lower the cost too, refund the request. For usage that happened elsewhere, use holdfast report.";
+function adjustmentHint() {
+  const total = me.currency ? "cost" : "usage";
+  return `This changes only this limit, and no report’s ${total}. To lower the ${total} too, refund the request. For usage that happened elsewhere, use holdfast report.`;
+}
 
 /** @param {Line} line */
 export function adjust(line) {
@@ -172,7 +177,7 @@ export function adjust(line) {
   };
   ask({
     title: `Adjust ${titleOf(line)}`,
-    content: [standing(line), field("What", kind, NO_COST), amount.element, reason.element],
+    content: [standing(line), field("What", kind, adjustmentHint()), amount.element, reason.element],
     confirm: "Book",
     doubt,
     act,

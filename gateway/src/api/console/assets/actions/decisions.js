@@ -2,11 +2,12 @@
 
 import { refresh } from "../app/address.js";
 import { send } from "../app/api.js";
+import { me } from "../app/session.js";
 import { button, field, input } from "../parts/controls.js";
 import { ask, openDialog } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
-import { capital, whoText } from "../text/names.js";
-import { fromTyped, toTyped, unitName } from "../text/units.js";
+import { whoText } from "../text/names.js";
+import { fromTyped, toTyped, unitTitle } from "../text/units.js";
 import { newUlid, reasonField } from "./common.js";
 
 /** @import { Dispute, Unknown } from "../../generated/answers.js" */
@@ -53,11 +54,12 @@ export function resolveUnknown(unknown) {
     await send("POST", `unknown/${unknown.id}/resolve`, { actual, reason: reason.read() });
     return "The usage is booked.";
   };
-  const about = h("p", {}, "Say what the request used, for example from the provider’s bill. The fields begin with what it has reserved.");
+  const source = me.has_models ? "the provider’s bill" : "your service’s log";
+  const about = h("p", {}, `Say what the request used, for example from ${source}. The fields begin with what it has reserved.`);
   const fields = h(
     "div",
     { class: "fields" },
-    boxes.map(({ unit, box }) => field(capital(unitName(unit)), box)),
+    boxes.map(({ unit, box }) => field(unitTitle(unit), box)),
   );
   ask({ title: `Resolve a request of ${whoText(unknown)}`, content: [about, fields, reason.element], confirm: "Book usage", act });
 }
@@ -87,7 +89,7 @@ export function reverseRequest(booking, hasCost) {
   const fields = h(
     "div",
     { class: "fields" },
-    boxes.map(({ unit, box }) => field(capital(unitName(unit)), box)),
+    boxes.map(({ unit, box }) => field(unitTitle(unit), box)),
   );
   ask({ title: "Refund this request", content: [about, fields, reason.element], confirm: "Refund usage", isGrave: true, act });
 }

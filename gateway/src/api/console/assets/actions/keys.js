@@ -127,7 +127,7 @@ export function createKeyFor({ tenant, user }) {
  */
 function ownKeyWarning({ id, role }, remedy) {
   if (role === "gateway") {
-    const effect = `Every gateway that uses it loses the ledger until you give it ${remedy}. Its callers are refused, and this console may stop working.`;
+    const effect = `Every ${me.has_models ? "gateway" : "gateway or service"} that uses it loses the ledger until you give it ${remedy}. Its callers are refused, and this console may stop working.`;
     return callout("bad", h("b", {}, "This is a gateway’s key."), h("span", {}, effect));
   }
   if (id === me.name) return callout("warn", "You have signed in with this key, so your session ends.");

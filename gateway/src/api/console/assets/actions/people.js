@@ -14,8 +14,8 @@ import { reasonField } from "./common.js";
 /** @import { PersonReport } from "../../generated/answers.js" */
 
 const ACTS = {
-  freeze: ["Freeze", "frozen", "Every key and token of this person is refused, in every tenant. They can still read their usage."],
-  unfreeze: ["Unfreeze", "no longer frozen", "The person’s keys and tokens work again, and so does the name in the tenants below."],
+  freeze: ["Freeze", "frozen", "Every key and sign-in token of this person is refused, in every tenant. They can still read their usage."],
+  unfreeze: ["Unfreeze", "no longer frozen", "The person’s keys and sign-in tokens work again, and so does the name in the tenants below."],
 };
 
 /** @param {string[]} texts */
@@ -95,7 +95,7 @@ export function removePerson(user) {
     const left = keys.length - doomed.length;
     return conclude(`${legible(user)} is removed.${left > 0 ? ` Stopped, but not deleted: ${counted(left, "key")}.` : ""}`, report);
   };
-  const content = [h("p", {}, "Every key and token of this person stops working."), effects, reason.element];
+  const content = [h("p", {}, "Every key and sign-in token of this person stops working."), effects, reason.element];
   ask({ title: `Remove ${legible(user)} everywhere`, content, confirm: "Remove person", isGrave: true, act });
 }
 

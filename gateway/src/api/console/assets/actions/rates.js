@@ -10,8 +10,7 @@ import { ask } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { problemBox } from "../parts/loading.js";
 import { ifOvertaken, tell } from "../plan/publish.js";
-import { capital } from "../text/names.js";
-import { withUnit } from "../text/units.js";
+import { unitName, unitTitle, withUnit } from "../text/units.js";
 
 /** @import { Cluster, EditedPlan, Plan, PlanCheck, PlanDiff, SubjectAmount } from "../../generated/answers.js" */
 
@@ -68,7 +67,7 @@ async function readRate(plan, tenant, unit) {
   const known = me.plan?.limits.find(({ id }) => id === limit);
   if (!known) return { unit, limit, isInPlan: false, override: undefined };
   if (known.scope !== "tenant" || known.unit !== unit || known.total || !(await isPerMinute(plan, limit))) {
-    throw new Problem(409, { detail: `the limit ${limit} does not count a tenant’s ${unit} per minute; correct or rename it in the plan` });
+    throw new Problem(409, { detail: `the limit ${limit} does not count a tenant’s ${unitName(unit)} per minute; correct or rename it in the plan` });
   }
   /** @type {import("../app/api.js").Page<SubjectAmount>} */
   const { entries } = await page("amounts", { tenant, limit });
@@ -116,7 +115,7 @@ function rateField(tenant, { unit, limit, override }) {
     saved = amount;
     return answer.warning;
   };
-  return { element: field(`${capital(unit)} per minute`, box, hint), read, isChanged: () => read() !== saved, save };
+  return { element: field(`${unitTitle(unit)} per minute`, box, hint), read, isChanged: () => read() !== saved, save };
 }
 
 /**

@@ -58,6 +58,7 @@ export function downloadReport() {
     await download(`tenants-${days.from.slice(0, 7)}.csv`, "usage/report", { ...days, by, format: "csv" });
     return "The file is saved.";
   };
-  const about = h("p", { class: "soft" }, "Each tenant has a line with its requests, tokens and cost. Months are those of UTC.");
+  const sums = me.currency ? `requests, ${unitName("tokens")} and cost` : `requests and ${unitName("tokens")}`;
+  const about = h("p", { class: "soft" }, `Each tenant has a line with its ${sums}. Months are those of UTC.`);
   ask({ title: "Report by tenant", content: [about, field("Month", month)], confirm: "Download as CSV", act });
 }

@@ -94,3 +94,6 @@ export const labelNames = (from) => (me.plan?.labels ?? []).filter((label) => !f
  * @param {string} scope
  */
 export const budgetOf = (scope) => me.plan?.limits.find((limit) => limit.scope === scope && limit.unit === "micros" && limit.total)?.id;
+
+/** The default route of the gateway's chats, or of the SDKs' middleware. */
+export const usualRoute = () => (me.has_models ? "chat.generate" : "http");

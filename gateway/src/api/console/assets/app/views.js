@@ -27,7 +27,7 @@ import { may, me } from "./session.js";
  */
 
 /** @type {View[]} */
-export const VIEWS = [
+const VIEWS = [
   { id: "mine", title: "Mine", icon: "person", needs: "me", show: mine },
   { id: "overview", title: "Overview", icon: "plot", needs: "listBalances", show: overview },
   { id: "tenants", title: "Tenants", icon: "tenants", needs: "listTenants", show: tenants },
@@ -44,5 +44,8 @@ export const VIEWS = [
   { id: "start", title: "Get started", icon: "good", needs: "applyPlan", show: start },
 ];
 
+/** The views of this installation. */
+export const existing = () => VIEWS.filter(({ id }) => id !== "models" || me.has_models);
+
 /** The views that the person has a link to. The first is where they begin. */
-export const offered = () => VIEWS.filter(({ id, needs, below }) => !below && may(needs) && (id !== "mine" || me.tenant !== null));
+export const offered = () => existing().filter(({ id, needs, below }) => !below && may(needs) && (id !== "mine" || me.tenant !== null));

@@ -207,9 +207,9 @@ export function attentionCard() {
   const content = loaded(async () => {
     const found = await Promise.allSettled([
       may("getCluster") ? members() : [],
-      may("getCluster") ? upstreams() : [],
+      me.has_provider && may("getCluster") ? upstreams() : [],
       unlabelled(),
-      unpriced(),
+      me.has_models ? unpriced() : [],
       may("listDisputes") ? waiting("disputes", "disputed usage", "Confirm it, or void it.") : [],
       may("getCluster") ? waiting("unknown", "unknown usage", "The budget stays held until somebody says what was used.") : [],
       freezes(),
@@ -218,10 +218,8 @@ export function attentionCard() {
     const all = found.flatMap((one) => (one.status === "fulfilled" ? one.value : []));
     const failed = found.find((one) => one.status === "rejected");
     if (all.length > 0 || failed) return [failed && problemBox(failed.reason), items(all)];
-    return empty(
-      "Nothing waits for you",
-      may("getCluster") ? "Freezes, missing prices, unclear usage, and providers or nodes that fail appear here." : "Freezes appear here.",
-    );
+    const others = me.has_models ? "missing prices, unclear usage, and providers or nodes" : "unclear usage, and nodes";
+    return empty("Nothing waits for you", may("getCluster") ? `Freezes, ${others} that fail appear here.` : "Freezes appear here.");
   });
   return card("Needs a person", content);
 }

@@ -2,7 +2,7 @@
 
 import { change } from "../app/address.js";
 import { send } from "../app/api.js";
-import { labelNames, may, me } from "../app/session.js";
+import { labelNames, may, me, usualRoute } from "../app/session.js";
 import { badge, callout, card, row, soft, stack } from "../parts/blocks.js";
 import { field, form, input } from "../parts/controls.js";
 import { h, newId } from "../parts/dom.js";
@@ -10,14 +10,13 @@ import { loaded } from "../parts/loading.js";
 import { facts, table } from "../parts/table.js";
 import { capital, legible, name, sentence, whoLink, whoText } from "../text/names.js";
 import { time } from "../text/times.js";
-import { figure, inMoney, leftText } from "../text/units.js";
+import { figure, inMoney, leftText, unitName, unitTitle } from "../text/units.js";
 import { setPriceButton } from "./prices.js";
 import { raiseButton } from "./standing.js";
 
 /** @import { ExplainedLimit, Explanation } from "../../generated/answers.js" */
 
-/** The route of chats, unless the gateway's configuration names another. */
-const USUAL_ROUTE = "chat.generate";
+/** @typedef {[name: string, title: string, usual: string | null | undefined, attributes?: import("../parts/dom.js").Attributes]} Field */
 
 /** The reasons of refusals of the key or the model. A price would not help against them. */
 const BEFORE_PRICE = ["UNAUTHENTICATED", "DENIED", "NOT_FOUND"];
@@ -51,14 +50,14 @@ function bodyOf(values) {
       .filter(([, value]) => value),
   );
   const who = values.key ? { key: values.key } : { tenant: values.tenant || undefined, user: values.user || undefined };
-  const [prompt, answer] = [Number(values.input), Number(values.output)];
+  const [prompt, answer] = [Number(values.input), Number(values.output ?? 0)];
   return {
     ...who,
     route: values.route,
     model: values.model || undefined,
     labels,
     amounts: { tokens: prompt + answer },
-    prompt_tokens: prompt,
+    prompt_tokens: me.has_models ? prompt : undefined,
   };
 }
 
@@ -147,15 +146,21 @@ export function explainCard(parameters) {
     models.map((value) => h("option", { value })),
   );
   const tokens = { type: "number", min: 0, max: 1e12, required: true };
-  /** @type {[name: string, title: string, usual: string | null | undefined, attributes?: import("../parts/dom.js").Attributes][]} */
+  /** @type {Field[]} */
+  const size = me.has_models
+    ? [
+        ["model", "Model", models.find((model) => !model.includes("embed")), { list: list.id }],
+        ["input", `Input ${unitName("tokens")}`, "2000", tokens],
+        ["output", `Output ${unitName("tokens")}`, "1000", tokens],
+      ]
+    : [["input", unitTitle("tokens"), "1", tokens]];
+  /** @type {Field[]} */
   const all = [
     ["tenant", "Tenant", isAsked ? "" : me.tenant],
     ["user", "User", isAsked ? "" : me.user],
     ["key", "Or a key’s name", ""],
-    ["model", "Model", models.find((model) => !model.includes("embed")), { list: list.id }],
-    ["input", "Input tokens", "2000", tokens],
-    ["output", "Output tokens", "1000", tokens],
-    ["route", "Route", USUAL_ROUTE, { required: true }],
+    ...size,
+    ["route", "Route", usualRoute(), { required: true }],
     ...askedLabels().map((label) => /** @type {[string, string, string]} */ ([`label:${label}`, capital(label), ""])),
   ];
   const boxes = all.map(([name, title, usual, attributes]) => ({

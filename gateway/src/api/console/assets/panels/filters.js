@@ -1,17 +1,24 @@
 // The filters that choose rows of the usage record. They have the same names in the addresses of all views.
 
 import { change } from "../app/address.js";
-import { labelNames } from "../app/session.js";
+import { labelNames, me } from "../app/session.js";
 import { row } from "../parts/blocks.js";
 import { button, field, form, input, select } from "../parts/controls.js";
 import { openDialog } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { labelsOf, legible, name, pairs } from "../text/names.js";
+import { unitName } from "../text/units.js";
 
 /** @typedef {Record<string, string[]>} Filters By column. `label` has `NAME=VALUE`, and `where` has any condition of the API. */
 
 const COLUMNS = ["tenant", "user", "key", "model", "status", "upstream", "route", "gateway", "limit", "reason", "kind"];
+
+/**
+ * An ordinary API has no models and no upstreams.
+ * @param {string} column
+ */
+export const hasColumn = (column) => me.has_models || !["model", "upstream"].includes(column);
 
 /**
  * @param {URLSearchParams} parameters
@@ -70,7 +77,8 @@ export const labelColumns = () => labelNames().map((label) => [`label:${label}`,
 export function chips(filters) {
   const all = Object.entries(filters).flatMap(([column, values]) =>
     values.map((value) => {
-      const text = column === "where" ? value : column === "label" ? value.replace("=", ": ") : `${column}: ${value || "none"}`;
+      const condition = value.replace(/^tokens\b/, unitName("tokens"));
+      const text = column === "where" ? condition : column === "label" ? value.replace("=", ": ") : `${column}: ${value || "none"}`;
       const remove = () => change({ [column]: values.filter((other) => other !== value) });
       return button([name(text), icon("close")], remove, { class: "chip", "aria-label": `Remove the filter ${legible(text)}` });
     }),
@@ -83,12 +91,14 @@ export function filterButton(filters) {
   /** @param {() => void} close */
   const content = (close) => {
     /** @type {[string, string][]} */
-    const plain = COLUMNS.map((column) => [column, column]);
+    const plain = COLUMNS.filter(hasColumn).map((column) => [column, column]);
+    /** @type {[string, string][]} */
+    const cost = me.currency ? [["cost>=", "cost, at least"]] : [];
     const column = select([
       ...plain,
       ...labelColumns(),
-      ["cost>=", "cost, at least"],
-      ["tokens>=", "tokens, at least"],
+      ...cost,
+      ["tokens>=", `${unitName("tokens")}, at least`],
       ["duration_ms>=", "duration in ms, at least"],
     ]);
     const value = input("", { required: true });

@@ -18,10 +18,11 @@ export async function firstSteps() {
   if (used?.rows.length !== 0) return null;
   const hasKey = keys.entries.some((key) => !key.expired && !key.stopped);
   const title = (/** @type {string} */ text) => h("b", {}, text);
+  const use = me.has_models ? "Your programs use it in place of a provider’s key." : "Your programs send it to Holdfast.";
   const steps = items([
     {
       text: title("1. Make a key"),
-      detail: hasKey ? "Done. Your keys are at the end of this page." : "Your programs use it in place of a provider’s key.",
+      detail: hasKey ? "Done. Your keys are at the end of this page." : use,
       tools: !hasKey && button("Make my first key", createOwnKey, { class: "primary" }),
     },
     {
@@ -30,7 +31,7 @@ export async function firstSteps() {
     },
     {
       text: title("3. See your request"),
-      detail: "Send a request with your program. It appears with its cost when it has ended.",
+      detail: `Send a request with your program. It appears with its ${me.currency ? "cost" : "usage"} when it has ended.`,
       tools: hasKey && h("a", { class: "button primary", href: addressOf("requests") }, "See my requests"),
     },
   ]);

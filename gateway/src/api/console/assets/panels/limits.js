@@ -9,7 +9,7 @@ import { h, joined } from "../parts/dom.js";
 import { percent } from "../text/amounts.js";
 import { name, partsOf, whoInTenant, whoLink, whoText } from "../text/names.js";
 import { time } from "../text/times.js";
-import { exact, figure, leftText, shortFigure, withUnit } from "../text/units.js";
+import { exact, figure, isBucket, leftText, shortFigure, withUnit } from "../text/units.js";
 
 /** @import { Child } from "../parts/dom.js" */
 /** @import { Amount, Line } from "../app/types.js" */
@@ -37,6 +37,7 @@ export function forecastOf({ forecast, epoch, reset_at }) {
  * @returns {import("../parts/blocks.js").Tone}
  */
 export function toneOf(line) {
+  if (isBucket(line)) return line.frozen || isUsedUp(line) ? "bad" : "";
   if (line.frozen || isUsedUp(line) || line.tier === "DEGRADED_HEAVY" || line.ratio >= 0.95) return "bad";
   return line.ratio >= NEAR || line.tier === "DEGRADED_LIGHT" || forecastOf(line)?.runs_out_at ? "warn" : "";
 }
@@ -45,6 +46,7 @@ export function toneOf(line) {
 export function limitMeter(line) {
   /** @param {Amount} amount */
   const part = (amount) => (line.limit === null ? 0 : Math.min(1, Number(amount) / Math.max(1, Number(line.limit))));
+  if (isBucket(line) && !isUsedUp(line)) return meter(toneOf(line), { used: 0, held: part(line.held), expected: part(line.used) });
   const [used, held] = [isUsedUp(line) ? 1 - part(line.held) : part(line.used), part(line.held)];
   return meter(toneOf(line), { used, held, expected: part(forecastOf(line)?.at_reset ?? 0) - used - held });
 }
@@ -60,7 +62,7 @@ export function outlook(line, isShort = false) {
   const urgent = (text) => joined([h("b", { class: `toned ${toneOf(line)}` }, text), !isShort && resets]);
   if (line.frozen) return urgent("frozen");
   if (BigInt(line.debt) > 0n) return urgent(`${withUnit(line.debt, line.unit)} in debt`);
-  if (isUsedUp(line)) return urgent(BigInt(line.held) > 0n ? "the rest is held" : "used up");
+  if (isUsedUp(line)) return urgent(BigInt(line.held) > 0n ? "the rest is held" : isBucket(line) ? "empty, and refilling" : "used up");
   const { runs_out_at: runsOut, at_reset: expected } = forecastOf(line) ?? {};
   if (runsOut) return urgent(["runs out ", time(runsOut)]);
   if (expected && line.reset_at) return [`about ${shortFigure(expected, line.unit)} by `, time(line.reset_at)];
@@ -69,8 +71,8 @@ export function outlook(line, isShort = false) {
 
 /** @param {Line} line */
 export const usedOf = (line) => [
-  h("b", {}, exact(line.used, line.unit)),
-  soft(" of ", withUnit(line.limit, line.unit).replace(/\.00\b/, "")),
+  h("b", {}, exact(isBucket(line) ? (line.remaining ?? 0) : line.used, line.unit)),
+  soft(" of ", withUnit(line.limit, line.unit).replace(/\.00\b/, ""), isBucket(line) && " available"),
 ];
 
 /**
@@ -110,7 +112,7 @@ function boosts(line) {
 function bar(line, title, about, beside, below) {
   const { model, route, region } = line.subject;
   const named = h("h3", {}, title, " ", h("small", {}, joined([about, name(model), name(route), name(region)])));
-  const share = line.limit !== null && h("b", { class: `toned ${toneOf(line)}` }, percent(line.ratio));
+  const share = line.limit !== null && !isBucket(line) && h("b", { class: `toned ${toneOf(line)}` }, percent(line.ratio));
   return h(
     "li",
     { class: "limit" },
@@ -129,7 +131,7 @@ export function limitBars(lines) {
   const bars = lines.map((line) => {
     const { unit, remaining } = line;
     const rest = [
-      remaining !== null && !isUsedUp(line) && `${leftText(remaining, unit)} left`,
+      remaining !== null && !isUsedUp(line) && !isBucket(line) && `${leftText(remaining, unit)} left`,
       BigInt(line.held) > 0n && `${figure(line.held, unit)} held`,
       BigInt(line.disputed) > 0n && `${figure(line.disputed, unit)} disputed`,
       outlook(line),

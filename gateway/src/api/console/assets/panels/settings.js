@@ -8,8 +8,16 @@ import { snippet } from "../parts/snippet.js";
 
 /** @import { Model } from "../app/models.js" */
 
+const base = new URL("..", location.href).href.replace(/\/$/, "");
+
 /** @param {string} text */
 const inShell = (text) => (/^[\w./:=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
+
+/** @param {Record<string, string>} variables */
+const exported = (variables) =>
+  Object.entries(variables)
+    .map(([name, value]) => `export ${name}=${inShell(value)}`)
+    .join("\n");
 
 /**
  * @param {string} secret
@@ -17,15 +25,9 @@ const inShell = (text) => (/^[\w./:=-]+$/.test(text) ? text : `'${text.replaceAl
  * @returns {[client: string, advice: string, text: string][]}
  */
 function clients(secret, served) {
-  const base = new URL("..", location.href).href.replace(/\/$/, "");
   const model = served?.id ?? me.plan?.models.find((known) => !known.includes("*") && !known.includes("embed")) ?? "MODEL";
   const isAnthropic = served?.api === "Anthropic";
   const chat = JSON.stringify({ model, max_tokens: isAnthropic ? 1024 : undefined, messages: [{ role: "user", content: "Hello" }] });
-  /** @param {Record<string, string>} variables */
-  const exported = (variables) =>
-    Object.entries(variables)
-      .map(([name, value]) => `export ${name}=${inShell(value)}`)
-      .join("\n");
   const codex = [
     'model_provider = "holdfast"',
     "",
@@ -63,6 +65,9 @@ function clients(secret, served) {
  * @param {Model} [served] A model that a provider serves. The SDK for its API is shown first.
  */
 export function clientSettings(secret = "YOUR_KEY", served) {
+  if (!me.has_models) {
+    return stack(snippet("Settings", exported({ HOLDFAST_URL: base, HOLDFAST_API_KEY: secret })), h("small", {}, "Holdfast’s SDKs read these variables."));
+  }
   const all = clients(secret, served);
   const first = `${served?.api ?? "OpenAI"} SDK`;
   const shown = stack();

@@ -14,8 +14,8 @@ import { table } from "../parts/table.js";
 import { count, money, percent, shortCount } from "../text/amounts.js";
 import { capital, name } from "../text/names.js";
 import { DAY_MS } from "../text/times.js";
-import { exact, withUnit } from "../text/units.js";
-import { fitsRefusals, narrowed, selection } from "./filters.js";
+import { exact, unitTitle, withUnit } from "../text/units.js";
+import { fitsRefusals, hasColumn, narrowed, selection } from "./filters.js";
 import { columnsOf, coveredSince, rangeParameters, rangeQuery, rangeText } from "./range.js";
 import { SERIES_MAX, grouped, isForeign, plotOf, report, total, wholeReport } from "./sums.js";
 
@@ -24,6 +24,9 @@ import { SERIES_MAX, grouped, isForeign, plotOf, report, total, wholeReport } fr
 /** @import { Range } from "./range.js" */
 
 const TABLE_ROWS_MAX = 100;
+
+/** @type {(split: [string, string]) => [string, string]} */
+const withRouteForModel = (split) => (split[0] === "model" ? ["route", "route"] : split);
 
 /**
  * @param {Sums[]} lines
@@ -45,7 +48,7 @@ function spendTiles(lines, range, filters) {
     },
     { title: "Requests", figure: count(requests), note: link("requests", "See the requests") },
     {
-      title: "Tokens",
+      title: unitTitle("tokens"),
       figure: exact(tokens, "tokens", shortCount(tokens)),
       note: requests > 0n && `${count(tokens / requests)} a request`,
     },
@@ -66,7 +69,7 @@ function leftOut(adjustments = []) {
     const of = /** @type {Measure[]} */ (["tokens", "requests"]).find((unit) => BigInt(line[unit]) !== 0n) ?? "micros";
     return `${line.by.limit} by ${withUnit(total([line], of), of)}`;
   });
-  return sums.length > 0 && h("small", {}, `Adjustments of limits are no cost, and are left out: ${sums.join("; ")}.`);
+  return sums.length > 0 && h("small", {}, `Adjustments of limits are no ${me.currency ? "cost" : "usage"}, and are left out: ${sums.join("; ")}.`);
 }
 
 /**
@@ -85,7 +88,7 @@ function showTable(range, filters, column, title) {
       { title: capital(title), cell: (group) => name(group.name) },
       me.currency !== null && figures("Spend", "micros"),
       figures("Requests", "requests"),
-      figures("Tokens", "tokens"),
+      figures(unitTitle("tokens"), "tokens"),
       fitsRefusals(narrowed(filters, column, "")) && figures("Refused", "refused"),
     ]);
   });
@@ -116,12 +119,13 @@ export function spendPanel({ parameters, range, filters, splits, advice, open })
   /** @type {[Measure, string][]} */
   const all = [
     ["micros", "Spend"],
-    ["tokens", "Tokens"],
+    ["tokens", unitTitle("tokens")],
     ["requests", "Requests"],
   ];
   const measures = me.currency ? all : all.slice(1);
   const [measure, measured] = measures.find(([id]) => id === parameters.get("measure")) ?? measures[0];
-  const [column, title] = splits.find(([id]) => id === parameters.get("by")) ?? splits[0];
+  const offered = me.has_models ? splits : splits.map(withRouteForModel).filter(([id]) => hasColumn(id));
+  const [column, title] = offered.find(([id]) => id === parameters.get("by")) ?? offered[0];
   const { step } = columnsOf(range);
   const whole = wholeReport(range, filters, [step, column], SERIES_MAX);
   const lines = whole.then((answer) => answer.lines);
@@ -145,7 +149,7 @@ export function spendPanel({ parameters, range, filters, splits, advice, open })
   });
   const tools = [
     choices("Measure", measures, measure, (id) => change({ measure: id })),
-    menu("Split by", splits, column, (id) => change({ by: id })),
+    menu("Split by", offered, column, (id) => change({ by: id })),
   ];
   const more = button("Show all", () => showTable(range, filters, column, title), { class: "quiet" });
   // If the sums cannot be read, the plot says why.

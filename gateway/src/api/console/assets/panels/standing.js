@@ -10,7 +10,7 @@ import { h, joined } from "../parts/dom.js";
 import { counted } from "../text/amounts.js";
 import { legible, name, queryOf, sentence } from "../text/names.js";
 import { HOUR_MS, distance, time } from "../text/times.js";
-import { inMoney, leftText } from "../text/units.js";
+import { inMoney, isBucket, leftText } from "../text/units.js";
 import { filtersFor, selection } from "./filters.js";
 import { lineText } from "./limits.js";
 
@@ -36,8 +36,9 @@ export function reasonOf({ cause, limit, message, refused, balance }) {
   if (refused) {
     const model = refused.model ? ` for ${legible(refused.model)}` : "";
     const left = balance && balance.remaining !== null ? `has ${leftText(balance.remaining, balance.unit)} left` : "is still nearly full";
-    return `The limit ${limit} refused requests${model} ${distance(refused.at)}, and ${left}. A cheaper request may pass.`;
+    return `The limit ${limit} refused requests${model} ${distance(refused.at)}, and ${left}. A ${me.has_models ? "cheaper" : "smaller"} request may pass.`;
   }
+  if (cause === "spent" && balance && isBucket(balance)) return `The limit ${limit} has to refill.`;
   if (limit) return `The limit ${limit} ${CAUSES[cause]}.`;
   if (cause === "frozen") return "Requests are frozen.";
   return cause === "expired" ? "The key has expired." : sentence(inMoney(message));

@@ -60,7 +60,8 @@ export function grouped(lines, column, measure) {
     if (group) group.push(line);
     else groups.set(value, [line]);
   }
-  const none = column === "limit" ? "a freeze, or no price" : `no ${column.replace("label:", "")}`;
+  const noLimit = me.has_models ? "a freeze, or no price" : "a freeze";
+  const none = column === "limit" ? noLimit : `no ${column.replace("label:", "")}`;
   const all = [...groups].map(([value, own]) => {
     const name = value === undefined ? "all others" : value === null ? none : legible(value);
     return { value, name, lines: own, total: total(own, measure) };

@@ -1,5 +1,6 @@
 // What a plan changes: in its text, in its meaning, and for those who have used something.
 
+import { me } from "../app/session.js";
 import { callout } from "../parts/blocks.js";
 import { h } from "../parts/dom.js";
 import { table } from "../parts/table.js";
@@ -40,7 +41,7 @@ export function textDifference(before, after) {
 
 /** @param {PlanDiff} difference */
 export function effects({ same, changes, destructive, hidden, hidden_more, effect, late_periods = [] }) {
-  if (same) return callout("", "The limits, routes and prices stay the same.");
+  if (same) return callout("", `The ${me.has_models ? "limits, routes and prices" : "limits and routes"} stay the same.`);
   const changed = table("Changes", changes.slice(0, CHANGES_MAX), [
     { title: "What", kind: "prose", cell: ({ path }) => h("code", {}, path) },
     { title: "Before", kind: "prose", cell: ({ before }) => before ?? "–" },

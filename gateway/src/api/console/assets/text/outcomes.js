@@ -1,8 +1,10 @@
 // How a request ended, and why it was charged or not, in words.
 
+import { me } from "../app/session.js";
 import { badge, soft } from "../parts/blocks.js";
 import { joined } from "../parts/dom.js";
 import { capital, name } from "./names.js";
+import { unitName } from "./units.js";
 
 /** @import { Attempt, Row } from "../app/types.js" */
 
@@ -71,7 +73,7 @@ export const hasFailedAttempt = (row) => hasFailed(row) || (row.attempts ?? []).
 /** @param {number} status */
 function statusReason(status) {
   if (status >= 500) return "The request ended with a server error";
-  return status >= 400 ? (REJECTION_REASONS.get(status) ?? "The request was rejected") : undefined;
+  return status >= 400 ? (me.has_models && REJECTION_REASONS.get(status)) || "The request was rejected" : undefined;
 }
 
 /** @param {Attempt} attempt */
@@ -123,7 +125,7 @@ export function chargeReason(rows) {
     if (whole.source === "estimated") return ["This usage is an estimate", estimateReason(whole)];
     return ["No prices were recorded", "The usage was booked as amounts, without prices."];
   }
-  const counted = has("requests") ? " It counts as a request, without tokens." : "";
+  const counted = has("requests") ? ` It counts as a request, without ${unitName("tokens")}.` : "";
   if (isPassedOn(whole)) return ["Nothing was charged", `The request went on without this reservation.${counted}`];
   if (hasFailed(whole)) return ["Nothing was charged", `The request failed, and the provider reported no usage.${counted}`];
   return ["Nothing was charged", `The request ended without usage.${counted}`];

@@ -3,6 +3,7 @@
 import { me } from "../app/session.js";
 import { h } from "../parts/dom.js";
 import { count, counted, decimal, exactMoney, money, shortCount, shortMoney, spendable } from "./amounts.js";
+import { capital } from "./names.js";
 
 /** @import { Amount } from "../app/types.js" */
 
@@ -25,8 +26,11 @@ export const shortFigure = (amount, unit) => (unit === "micros" ? shortMoney(amo
  * @param {Amount | null} amount
  * @param {string} unit
  */
-export const withUnit = (amount, unit) =>
-  unit === "micros" || amount === null ? figure(amount, unit) : counted(amount, unit.replace(/s$/, ""));
+export function withUnit(amount, unit) {
+  if (unit === "micros" || amount === null) return figure(amount, unit);
+  // The singular of the plan's own word is not known.
+  return unit === "tokens" && me.unit_name ? `${count(amount)} ${me.unit_name}` : counted(amount, unitName(unit).replace(/s$/, ""));
+}
 
 /**
  * What is left of a limit.
@@ -53,7 +57,13 @@ export const inMoney = (message) =>
   me?.currency ? message.replace(/\b(\d+) micros\b/g, (_, micros) => exactMoney(micros, me.currency)) : message;
 
 /** @param {string} unit */
-export const unitName = (unit) => (unit === "micros" ? (me.currency ?? "millionths") : unit);
+export function unitName(unit) {
+  if (unit === "micros") return me.currency ?? "millionths";
+  return unit === "tokens" ? (me.unit_name ?? unit) : unit;
+}
+
+/** @param {string} unit */
+export const unitTitle = (unit) => capital(unitName(unit));
 
 /**
  * An amount as a person would type it.
@@ -84,3 +94,9 @@ export function numberTyped(text, unit) {
   const digits = /^[\d_]+(\.\d*)?(?= *[A-Z]{3}$|$)/.exec(text.trim())?.[0].replaceAll("_", "");
   return Number(digits) * (unit === "micros" && me.currency ? 1e6 : 1);
 }
+
+/**
+ * What a bucket lacks is not always usage: it also has to refill after a raise.
+ * @param {import("../app/types.js").Line} line
+ */
+export const isBucket = (line) => line.refilling !== undefined;

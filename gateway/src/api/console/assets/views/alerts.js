@@ -132,7 +132,7 @@ function thresholdTable() {
 
 export function alerts() {
   return [
-    heading("Alerts", "Holdfast tells you before a budget is used up, and when an upstream is down."),
+    heading("Alerts", `Holdfast tells you before a budget is used up${me.has_models ? ", and when an upstream is down" : ""}.`),
     may("listWebhooks") && card("Webhook", loaded(webhookFacts)),
     card("Thresholds", h("div", { class: "stack" }, thresholdTable())),
     eventsCard(),

@@ -4,7 +4,7 @@ import { createKeysFromFile } from "../actions/key-file.js";
 import { createKeyFor } from "../actions/keys.js";
 import { remember } from "../app/address.js";
 import { absent, allPages, get } from "../app/api.js";
-import { budgetOf, isOperator, may, now } from "../app/session.js";
+import { budgetOf, isOperator, may, me, now } from "../app/session.js";
 import { keyEnd, keyTitle, keyTools } from "../panels/keys.js";
 import { limitCell } from "../panels/limits.js";
 import { card, empty, heading, soft } from "../parts/blocks.js";
@@ -71,7 +71,8 @@ function tenantKeys(search) {
       { title: "Actions", kind: "tools stacked", cell: keyTools },
     ]);
   };
-  const none = search ? empty("No key has this name", "Try a shorter part of the name.") : empty("No keys yet", "Each program needs a key.");
+  const advice = me.has_models ? "Each program needs a key." : "Your customers need none. Your service’s key is one of Holdfast’s own keys.";
+  const none = search ? empty("No key has this name", "Try a shorter part of the name.") : empty("No keys yet", advice);
   return paged("keys", { search: search || null, most: PAGE }, (/** @type {Key[]} */ all) => {
     const ofTenants = all.filter(({ tenant }) => tenant !== null);
     return ofTenants.length > 0 ? show(ofTenants) : all.length < PAGE && none;

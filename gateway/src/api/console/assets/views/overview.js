@@ -71,7 +71,7 @@ export function overview(parameters) {
   const splits = all.sort((one, other) => isFixed(one) - isFixed(other));
   const usual = may("createKey") ? "Choose other dates, or make a key under Tenants and send a request with it." : "Choose other dates.";
   const start = h("a", { href: addressOf("start") }, "get started");
-  const advice = may("applyPlan") ? ["Choose other dates, or ", start, " with a budget, an API key and a test request."] : usual;
+  const advice = may("applyPlan") ? ["Choose other dates, or ", start, ` with ${me.has_models ? "a budget, " : ""}an API key and a test request.`] : usual;
   const spend = spendPanel({ parameters, range, filters, splits, advice, open: (own) => addressWith({ ...own, by: null }) });
   const first = may("applyPlan") && h("a", { class: "button primary", href: addressOf("plan") }, "Write the first plan");
   return [
@@ -80,7 +80,7 @@ export function overview(parameters) {
       h(
         "div",
         { class: "card" },
-        empty("No plan is active", "A plan has the limits and the prices. Without one, no request is admitted.", first),
+        empty("No plan is active", "A plan has the limits. Without one, no request is admitted.", first),
       ),
     chips(filters),
     spend,

@@ -15,7 +15,7 @@ import { table } from "../parts/table.js";
 import { count } from "../text/amounts.js";
 import { legible, name, whoInTenant } from "../text/names.js";
 import { time } from "../text/times.js";
-import { exact } from "../text/units.js";
+import { exact, unitTitle } from "../text/units.js";
 
 /** @import { Freeze, Key, Person } from "../../generated/answers.js" */
 /** @import { Page } from "../app/api.js" */
@@ -133,7 +133,7 @@ async function spenders(roster) {
   return table("Users with the most usage", lines, [
     { title: "User", kind: "prose", cell: ({ by }) => whoInTenant({ tenant: by.tenant, user: by.user }) },
     { title: "Requests", kind: "number minor", cell: ({ requests }) => count(requests) },
-    { title: me.currency ? "Spend" : "Tokens", kind: "number", cell: (line) => exact(total([line], measure), measure) },
+    { title: me.currency ? "Spend" : unitTitle("tokens"), kind: "number", cell: (line) => exact(total([line], measure), measure) },
     may("freezePerson") && { title: "Actions", kind: "tools stacked", cell: ({ by }) => by.user && tools(by.user, records.get(by.user), roster) },
   ]);
 }

@@ -26,7 +26,7 @@ const RUNS_MAX = 10;
 const REASONS = new Map([
   ["spent", "The limit is used up. Wait until it resets, or have it raised."],
   ["held", "Running requests hold the rest. Try again when they end."],
-  ["never fits", "The request is larger than the whole limit. Ask for fewer tokens."],
+  ["never fits", "The request is larger than the whole limit. Send a smaller one."],
   ["debt", "Earlier requests used more than the limit had. It admits again when that is repaid."],
   ["frozen", "A freeze stops all requests until somebody lifts it."],
   ["no price", "The plan has no price for the model. Use another, or ask an operator to add it."],
@@ -38,6 +38,7 @@ const limitOf = (by) => me.plan?.limits.find(({ id }) => id === by.limit);
 /** @param {Sums["by"]} by */
 function adviceFor(by) {
   if (by.reason === "spent" && limitOf(by)?.resets === false) return "The limit is used up, and it never resets. Have it raised.";
+  if (by.reason === "spent" && limitOf(by)?.total === false && limitOf(by)?.unit !== "slots") return "The rate was too high. Wait until it refills, or have it raised.";
   return REASONS.get(by.reason?.replace("_", " ") ?? "");
 }
 
@@ -104,7 +105,7 @@ export function refusals(parameters) {
       return h(
         "div",
         { class: "card" },
-        empty("Refusals have no such column", "They are recorded by tenant, user, key, model, limit and reason. Remove the other filters."),
+        empty("Refusals have no such column", `They are recorded by tenant, user, key, ${me.has_models ? "model, " : ""}limit and reason. Remove the other filters.`),
       );
     const [overTime, byWho] = await Promise.all([
       report(range, filters, [step, "limit"], SERIES_MAX),

@@ -3,7 +3,7 @@
 import { reverseRequest } from "../actions/decisions.js";
 import { addressOf } from "../app/address.js";
 import { absent, get } from "../app/api.js";
-import { may } from "../app/session.js";
+import { may, me } from "../app/session.js";
 import { callout, card, columns, empty, heading, stack, tiles } from "../parts/blocks.js";
 import { guessedPrice } from "../panels/prices.js";
 import { button } from "../parts/controls.js";
@@ -15,6 +15,7 @@ import { count, exactMoney, price } from "../text/amounts.js";
 import { capital, name, pairs, whoInTenant, whoLink, whoText } from "../text/names.js";
 import { attemptReason, chargeReason, hasFailed, hasFailedAttempt, isPassedOn, requestReason, statusBadges } from "../text/outcomes.js";
 import { duration, time } from "../text/times.js";
+import { unitName, unitTitle } from "../text/units.js";
 import { recentError, unknownIdAdvice } from "./requests.js";
 
 /** @import { Calculation } from "../../generated/answers.js" */
@@ -74,7 +75,7 @@ function logAdvice({ gateway, id, marks }) {
 function reasonCallout(row) {
   const reason = requestReason(row);
   const tone = hasFailed(row) && !isPassedOn(row) ? "bad" : "";
-  return reason && callout(tone, h("b", {}, name(reason)), hasFailedAttempt(row) && logAdvice(row));
+  return reason && callout(tone, h("b", {}, name(reason)), me.has_models && hasFailedAttempt(row) && logAdvice(row));
 }
 
 /** @param {WholeRow} row */
@@ -124,27 +125,25 @@ function show(rows) {
     {
       title: "Booked",
       kind: "number",
-      cell: ({ leg }) => (leg.unit === "micros" ? exactMoney(leg.change, currency) : `${count(leg.change)} ${leg.unit}`),
+      cell: ({ leg }) => (leg.unit === "micros" ? exactMoney(leg.change, currency) : `${count(leg.change)} ${unitName(leg.unit)}`),
     },
   ]);
   const isBooked = whole.kind !== "adjustment" && whole.kind !== "shard" && whole.source !== undefined;
   const hasUsage = rows.some((row) => row.requests || row.tokens || row.micros);
   const reverse =
     isBooked && hasUsage && may("reverseRequest") && button("Refund", () => reverseRequest(whole.id ?? "", currency !== undefined));
+  const about = card("Details", details(whole), reverse);
   return [
     reasonCallout(whole),
     isPassedOn(whole) && h("p", { class: "soft" }, "This attempt was passed on. If another model ran the request, that has its own row."),
     tiles([
       currency !== undefined && { title: "Cost", figure: exactMoney(added("micros"), currency), note: isEstimate ? "estimated" : isGuess && "guessed" },
-      { title: "Tokens", figure: count(added("tokens")) },
+      { title: unitTitle("tokens"), figure: count(added("tokens")), note: currency === undefined && isEstimate && "estimated" },
       tookMs !== undefined && { title: "Took", figure: duration(tookMs) },
       { title: "Booked", figure: time(rows[0].at, "minute"), note: [whole.status !== undefined && "Status ", statusBadges(whole)] },
     ]),
     whole.attempts && card("Attempts", attemptTable(whole.attempts)),
-    columns(
-      card("How the price comes about", priced ?? noPrice),
-      card("Details", details(whole), reverse),
-    ),
+    me.has_models || priced ? columns(card("How the price comes about", priced ?? noPrice), about) : about,
     legs.length > 0 && card("Booked on these limits", booked),
   ];
 }

@@ -28,7 +28,7 @@ import { count, counted, price } from "../text/amounts.js";
 import { escapeControls, name, whoInTenant } from "../text/names.js";
 import { requestReason, statusBadges } from "../text/outcomes.js";
 import { duration, time } from "../text/times.js";
-import { withUnit } from "../text/units.js";
+import { unitTitle, withUnit } from "../text/units.js";
 
 /** @import { RecentErrors } from "../../generated/answers.js" */
 /** @import { Row } from "../app/types.js" */
@@ -40,16 +40,16 @@ const NOT_PASSED_ON = "marks!=passed_on";
 
 const SLOW_MS = 10_000;
 
-/** @type {{ id: string, title: string, where: string[] }[]} */
+/** @type {{ id: string, title: string, where: string[], needsModels?: boolean }[]} */
 const OUTCOMES = [
   { id: "", title: "any", where: [] },
   // This lists rows that were passed on too: if no fallback was admitted, a failed request may have no other row.
   { id: "failed", title: "failed", where: ["status>=400"] },
   // Such a row has status 200, and the API has no "or" between columns.
-  { id: "failed-stream", title: "failed mid-stream", where: ["marks=failed"] },
+  { id: "failed-stream", title: "failed mid-stream", where: ["marks=failed"], needsModels: true },
   { id: "slow", title: `slow (${SLOW_MS / 1000} s or more)`, where: [`duration_ms>=${SLOW_MS}`] },
-  { id: "fallback", title: "fallback", where: ["marks=fallback"] },
-  { id: "shortened", title: "shortened", where: ["marks=shortened"] },
+  { id: "fallback", title: "fallback", where: ["marks=fallback"], needsModels: true },
+  { id: "shortened", title: "shortened", where: ["marks=shortened"], needsModels: true },
   { id: "caller-left", title: "caller left", where: ["marks=caller_left"] },
 ];
 
@@ -121,10 +121,12 @@ function rowTable(rows) {
     { title: "Time", kind: "when", cell: (row) => [when(row), h("small", { class: "phone" }, took(row))] },
     { title: "Who", kind: "quiet breaks", cell: (row) => row.tenant && whoInTenant({ tenant: row.tenant, user: row.user }) },
     { title: "Key", kind: "minor", cell: (row) => soft(name(row.key)) },
-    { title: "Model", kind: "minor", cell: (row) => (row.model ? models(row) : name(row.text ?? row.limit)) },
+    me.has_models
+      ? { title: "Model", kind: "minor", cell: (row) => (row.model ? models(row) : name(row.text ?? row.limit)) }
+      : { title: "Route", kind: "minor", cell: (row) => name(row.text ?? row.limit ?? row.route) },
     { title: "Status", cell: (row) => [statusBadges(row), h("small", { class: "wraps" }, name(requestReason(row)))] },
     { title: "Took", kind: "number minor", cell: took },
-    { title: "Tokens", kind: me.currency ? "number minor" : "number", cell: ({ tokens }) => tokens !== undefined && count(tokens) },
+    { title: unitTitle("tokens"), kind: me.currency ? "number minor" : "number", cell: ({ tokens }) => tokens !== undefined && count(tokens) },
     me.currency !== null && { title: "Cost", kind: "number", cell: costCell },
   ]);
 }
@@ -158,8 +160,9 @@ function exportRows(period, periodText, filters) {
 function plotCard(range, filters) {
   const { step } = columnsOf(range);
   const content = loaded(async () => {
-    const lines = await report(range, filters, [step, "model"], SERIES_MAX);
-    const plot = plotOf("Requests", range, lines, "model", "requests");
+    const column = me.has_models ? "model" : "route";
+    const lines = await report(range, filters, [step, column], SERIES_MAX);
+    const plot = plotOf("Requests", range, lines, column, "requests");
     const sums = [
       counted(total(lines, "requests"), "request"),
       withUnit(total(lines, "tokens"), "tokens"),
@@ -184,7 +187,8 @@ export function requests(parameters) {
   // Sums and exports keep the rows that were passed on, since such a row can have a cost.
   const listed = isAll || asksForAttempts(filters) ? filters : { ...filters, where: [...filters.where, NOT_PASSED_ON] };
 
-  const box = input(search, { type: "search", placeholder: "Id of a request, trace or provider", "aria-label": "Search by id" });
+  const placeholder = me.has_models ? "Id of a request, trace or provider" : "Id of a request or trace";
+  const box = input(search, { type: "search", placeholder, "aria-label": "Search by id" });
   const finder = form(
     { class: "row", role: "search" },
     () => change({ search: box.value.trim() || null }),
@@ -215,7 +219,7 @@ export function requests(parameters) {
   );
   const outcomes = menu(
     "Outcome",
-    OUTCOMES.map(({ id, title }) => [id, title]),
+    OUTCOMES.filter(({ needsModels }) => me.has_models || !needsModels).map(({ id, title }) => [id, title]),
     outcome.id,
     (value) => change({ outcome: value || null }),
   );

@@ -5,17 +5,19 @@
 import { ownAmount, withWarning } from "../actions/amounts.js";
 import { secretOnce } from "../actions/keys.js";
 import { addressOf } from "../app/address.js";
-import { Problem, absent, get, send } from "../app/api.js";
+import { absent, get, send } from "../app/api.js";
 import { chat, findModels, withUsualApi } from "../app/models.js";
 import { budgetOf, me } from "../app/session.js";
 import { guessedPrice } from "../panels/prices.js";
-import { callout, card, empty, heading, row, soft, stack } from "../parts/blocks.js";
-import { field, form, input } from "../parts/controls.js";
-import { h, newId, replace } from "../parts/dom.js";
-import { loaded, problemBox } from "../parts/loading.js";
+import { advance, link, needed, say, stepForm } from "../panels/steps.js";
+import { callout, card, empty, heading, soft, stack } from "../parts/blocks.js";
+import { field, input } from "../parts/controls.js";
+import { h, joined, newId } from "../parts/dom.js";
+import { loaded } from "../parts/loading.js";
 import { facts } from "../parts/table.js";
 import { name } from "../text/names.js";
 import { fromTyped, toTyped, unitName } from "../text/units.js";
+import { startOwnApi } from "./start-api.js";
 
 /** @import { Model } from "../app/models.js" */
 /** @import { Quota } from "../app/types.js" */
@@ -23,53 +25,8 @@ import { fromTyped, toTyped, unitName } from "../text/units.js";
 
 const FIRST_TEAM = "my-team";
 
-/** @type {(text: string, href: string) => Child} */
-const link = (text, href) => h("a", { href, target: "_blank" }, text);
-
-/** @type {(tone: import("../parts/blocks.js").Tone, ...text: Child[]) => Child} */
-const say = (tone, ...text) => callout(tone, h("p", {}, text));
-
-/** @param {string} value */
-const needed = (value) => input(value, { required: true });
-
-/**
- * @param {Problem} problem
- * @returns {Child}
- */
-function adviceFor({ status, code, message }) {
-  if (code === "exists") return "A key with this name exists already, so choose another name.";
-  if (code === "unknown_price") return ["This model has no price, so choose another or ", link("set its price", "#/models"), "."];
-  if (code === "upstream_failed" && /refuses the key|answered 40[12]/.test(message)) {
-    return "The provider refuses its API key or account, so check the key that you gave Holdfast, and restart Holdfast with a valid one.";
-  }
-  if (code === "upstream_failed") return `The provider failed (${message}), so check its URL and the gateway’s log.`;
-  return status === 404 && "No provider of this gateway serves this model, so choose another.";
-}
-
-/**
- * If the step fails, its form stays, with what the person has typed.
- * @param {Child} fields
- * @param {string} confirm The text of the button.
- * @param {() => Promise<Child | void>} act Gives what to show below the form.
- */
-function stepForm(fields, confirm, act) {
-  const said = h("div", { class: "stack", role: "alert", hidden: true });
-  const yes = h("button", { type: "submit", class: "primary" }, confirm);
-  const submit = async () => {
-    if (yes.ariaDisabled) return;
-    yes.ariaDisabled = "true";
-    said.hidden = false;
-    replace(said, soft("Waiting for the response…"));
-    const result = await act().catch((error) => {
-      const advice = error instanceof Problem && adviceFor(error);
-      return advice ? say("bad", advice) : problemBox(error);
-    });
-    replace(said, result ?? null);
-    said.scrollIntoView({ block: "nearest" });
-    yes.ariaDisabled = null;
-  };
-  return form({ class: "stack" }, submit, h("div", { class: "fields" }, fields), row(yes), said);
-}
+/** @param {string} text */
+const code = (text) => h("code", {}, text);
 
 /** @param {(result: Child, tenant: string) => void} done */
 async function budgetStep(done) {
@@ -133,25 +90,25 @@ function requestStep(secret, models) {
   });
 }
 
-/**
- * Shows the result of a step, and opens the next one.
- * @param {HTMLElement} step
- * @param {Child} result
- * @param {HTMLElement} next
- * @param {Child} content
- */
-function advance(step, result, next, content) {
-  replace(step, result);
-  replace(next, content);
-  (step.querySelector("button") ?? next.querySelector("input"))?.focus();
+function noProvider() {
+  const keys = joined(["OPENAI_API_KEY", "ANTHROPIC_API_KEY", "GEMINI_API_KEY"].map(code), " or ");
+  return callout(
+    "warn",
+    h("b", {}, "No provider is set, so requests for models fail."),
+    h("p", {}, "Set ", keys, ", or ", code("OPENAI_BASE_URL"), " for a server of your own. Then start ", code("holdfast up"), " again."),
+    h("p", {}, "If you run the gateway with a configuration file, add an upstream there."),
+    h("p", {}, "To limit your own API instead, start a new installation with ", code("holdfast up --plan api"), "."),
+  );
 }
 
 export function start() {
   const title = heading("Get started", "Three steps to the first request on a budget.");
   if (me.plan === null) {
     const write = h("a", { class: "button primary", href: addressOf("plan") }, "Write the first plan");
-    return [title, empty("No plan is active", "A plan has the limits and the prices. These steps need one.", write)];
+    return [title, empty("No plan is active", "A plan has the limits. These steps need one.", write)];
   }
+  if (!me.has_models) return startOwnApi();
+  if (!me.has_provider) return [title, h("div", { class: "stack steps" }, noProvider())];
   const key = stack(soft("Programs use this key instead of the provider’s key."));
   const request = stack(soft("You see the model’s response, and what it cost."));
   /** @param {string} tenant */

@@ -5,6 +5,7 @@ import { freeze } from "../actions/freezes.js";
 import { changeGroups } from "../actions/groups.js";
 import { createKeyFor } from "../actions/keys.js";
 import { setRate } from "../actions/rates.js";
+import { changeTier } from "../actions/tiers.js";
 import { addressOf, remember } from "../app/address.js";
 import { absent, get, page } from "../app/api.js";
 import { isOperator, labelNames, manages, may, mayChange, me, oversees } from "../app/session.js";
@@ -19,7 +20,7 @@ import { rangeOf, rangePicker } from "../panels/range.js";
 import { spendPanel } from "../panels/spend.js";
 import { blockNotes, readStanding } from "../panels/standing.js";
 import { groupLinks, tenantList } from "../panels/tenant-list.js";
-import { callout, card, empty, heading, items, row } from "../parts/blocks.js";
+import { badge, callout, card, empty, heading, items, row } from "../parts/blocks.js";
 import { button, rowButton } from "../parts/controls.js";
 import { h, joined } from "../parts/dom.js";
 import { load, loaded, paged, searched } from "../parts/loading.js";
@@ -67,7 +68,7 @@ function limitsCard(who, key) {
     return [await freezeNotes(quota.freezes ?? []), lines.length > 0 ? limitBars(lines) : none, amounts, cut];
   });
   const team = !who.user && pairs(who.labels ?? {}).length === 0 && who.tenant;
-  return card("Limits", content, team && me.plan && isOperator() && button("Set rate", () => setRate(team)));
+  return card("Limits", content, team && me.plan && me.has_models && isOperator() && button("Set rate", () => setRate(team)));
 }
 
 /**
@@ -104,6 +105,19 @@ function keyCard(found) {
     return [about, row(keyTools(key))];
   });
   return card("Key", content);
+}
+
+/** @param {string} tenant */
+function tierOf(tenant) {
+  if (!me.plan?.tiers.length) return null;
+  return load(h("span", { class: "groups" }), async () => {
+    /** @type {Quota | undefined} */
+    const quota = await get("quota", { tenant }).catch(() => undefined);
+    if (!quota) return null;
+    const tier = quota.plan_tier;
+    const change = may("setTenantTier") && button("Change tier", () => changeTier(tenant, tier), { class: "quiet" });
+    return [badge(tier ? ["tier: ", name(tier)] : "no tier"), change];
+  });
 }
 
 /** @param {string} tenant */
@@ -163,7 +177,7 @@ export function subject(parameters) {
   };
   const stop = tenant && me.plan && mayChange(who) && button("Freeze", () => freeze(who), { "aria-label": `Freeze ${whoText(who)}` });
   return [
-    heading(kind ? name(text) : "All tenants", [about, isTenant && oversees(tenant) && groupsOf(tenant)], check, stop, rangePicker(range)),
+    heading(kind ? name(text) : "All tenants", [about, isTenant && tierOf(tenant), isTenant && oversees(tenant) && groupsOf(tenant)], check, stop, rangePicker(range)),
     tenant && load(h("div", { class: "late stack" }), blocks),
     limitsCard(who, key),
     tenant &&

@@ -1,0 +1,23 @@
+# The first plan of `holdfast up --plan api`. Each customer is a tenant. docs/reference/plan.md explains every key.
+schema: admissionBudget.v1
+unit_name: credits
+refusal_advice: upgrade your plan # add a link to your prices
+
+routes:
+  - name: all
+    match: { route: "*" }
+    usage_deadline: 1m # the SDKs and a Limiter renew it while a request runs
+    settle_unknown_after: 1m # what a crashed service has left open is then booked as held
+
+# These amounts are those of the tier free.
+limits:
+  month: { scope: tenant, unit: credits, period: { limit: 1_000, every: month } }
+  rate: { scope: tenant, unit: requests, bucket: { amount: 60, per: 1m } }
+  parallel: { scope: tenant, unit: slots, concurrency: 2 }
+
+# To upgrade a customer: holdfast tenant set acme --tier pro
+tiers:
+  free: {}
+  pro: { limits: { month: 100_000, rate: 600, parallel: 20 } }
+
+defaults: { tier: free }

@@ -1,0 +1,95 @@
+// `holdfast up` without a provider: for an ordinary API, and with a forgotten key.
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { startUp } from "./cluster.mjs";
+import { Person, startBrowser } from "./person.mjs";
+
+const LLM_WORDS = /.*(token|model|provider|upstream|price|money|cost|spend|micros|millionth|USD|\$\d|OpenAI).*/gi;
+
+let browser;
+before(async () => void (browser = await startBrowser()));
+after(() => browser?.close());
+
+async function begin(context, ...flags) {
+  const up = await startUp({}, ...flags);
+  context.after(up.stop);
+  const admin = await Person.at(browser, up.gateway);
+  await admin.page.goto(up.link);
+  await admin.arrives("Get started");
+  return { up, admin };
+}
+
+async function readsNoLlmWords({ page }) {
+  const hints = await page.locator("[placeholder]").evaluateAll((boxes) => boxes.map((box) => box.placeholder));
+  const text = [await page.locator("body").innerText(), ...hints].join("\n");
+  // A secret is random, and the plan's comments are the operator's own.
+  assert.deepEqual(text.replace(/hf_\S+|# .*/g, "").match(LLM_WORDS), null, page.url());
+}
+
+async function visits(admin, view, title, ...dialogs) {
+  await admin.page.goto(`${admin.gateway}/console/#/${view}`);
+  await admin.arrives(title);
+  await readsNoLlmWords(admin);
+  for (const name of dialogs) {
+    await admin.press(name);
+    await admin.arrives(title);
+    await readsNoLlmWords(admin);
+    await admin.page.keyboard.press("Escape");
+  }
+}
+
+test("an ordinary API has its own first steps, its unit and its tiers", async (context) => {
+  const { up, admin } = await begin(context, "--plan=api");
+  // The rate must not refill during the test.
+  const { document } = await up.holdfast("plan", "get");
+  const plan = join(process.env.WORK, "slow-rate.yaml");
+  writeFileSync(plan, document.replace("per: 1m", "per: 24h"));
+  await up.holdfast("plan", "apply", plan);
+
+  await admin.press("Create key");
+  await admin.sees("export HOLDFAST_API_KEY=hf_");
+  await admin.find("textbox", "Customer").fill("acme");
+  await admin.press("Send request");
+  await admin.sees("acme has used 30 credits");
+  await admin.press("Set tier");
+  await admin.sees("acme now has the tier pro");
+  await readsNoLlmWords(admin);
+  await admin.inspects("own api start");
+  const booked = await admin.find("link", "See the request").getAttribute("href");
+
+  await admin.awaits(booked.slice(2), "Request", "30 credits");
+  await visits(admin, "overview", "Overview", "Add filter", "Show all");
+  await admin.sees("Credits by day");
+  await admin.sees("Nobody is near a limit");
+  await visits(admin, booked.slice(2), "Request", "Refund");
+  await visits(admin, "tenants", "Tenants", "Download report");
+  await visits(admin, "refusals?try=1&try.tenant=acme&try.input=200000", "Refusals");
+  await admin.sees("It would be refused by month");
+  for (const title of ["Keys", "Requests", "Alerts", "People", "Plan", "Cluster", "Mine"]) await visits(admin, title.toLowerCase(), title);
+
+  await visits(admin, "subject?tenant=acme", "acme", "Adjust month of acme");
+  await admin.sees("tier: pro");
+  await admin.sees("30 of 100,000 credits");
+  await admin.sees(/^\d\d of 600 requests available/);
+  await admin.press("Raise rate of acme");
+  await admin.sees("of 600 requests are available");
+  await admin.press("Cancel");
+  await admin.press("Change tier");
+  await admin.find("combobox", "Tier").selectOption("");
+  await admin.press("Set tier");
+  await admin.sees("tier: free");
+  await admin.sees("30 of 1,000 credits");
+  await admin.leaves();
+});
+
+test("with a plan for models, the first page says that no provider is set", async (context) => {
+  const { admin } = await begin(context);
+  await admin.sees("No provider is set");
+  await admin.sees("OPENAI_API_KEY");
+  await admin.sees("holdfast up --plan api");
+  await admin.inspects("no provider");
+  await admin.open("models", "Models");
+  await admin.leaves();
+});
