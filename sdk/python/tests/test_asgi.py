@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any
 
 import httpx
@@ -169,3 +170,90 @@ def test_a_response_gets_the_quota_headers_that_it_lacks(gateway: Gateway) -> No
         (b"x-quota-tier", b"NORMAL"),
         (b"x-quota-used", b"600"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("script", "cost"),
+    [
+        ("200", 600),
+        ("404", 0),
+        ("use 404", 3),
+        ("404 use", 3),
+        ("settle 404", 7),
+        ("", 0),
+        ("raise", 0),
+        ("use raise", 3),
+        ("200 raise", 0),
+        ("200 end raise", 600),
+        ("200 disconnect raise", 600),
+        ("disconnect use 200", 3),
+        ("disconnect raise", 600),
+        ("disconnect 400", 600),
+        ("404 disconnect", 0),
+        ("unsendable 404", 600),
+        ("cancel", 600),
+    ],
+)
+def test_a_free_response_costs_one_request(gateway: Gateway, script: str, cost: int) -> None:
+    async def app(scope: Scope, receive: Receive, send: Send) -> None:
+        for step in script.split():
+            if step.isdecimal():
+                await send({"type": "http.response.start", "status": int(step)})
+            elif step == "end":
+                await send({"type": "http.response.body"})
+            elif step == "use":
+                scope["state"]["holdfast"].use(units=2.5)
+            elif step == "settle":
+                await scope["state"]["holdfast"].settle(units=7)
+            elif step == "disconnect":
+                await receive()
+            elif step == "raise":
+                raise OSError("the disk is full")
+            elif step == "cancel":
+                raise asyncio.CancelledError
+
+    async def receive() -> Message:
+        return {"type": "http.disconnect"}
+
+    async def send(_: Message) -> None:
+        if "unsendable" in script:
+            raise OSError("the caller has hung up")
+
+    async def work(app: App) -> None:
+        with suppress(OSError, asyncio.CancelledError):
+            await app({"type": "http", "headers": [(b"x-tenant", b"acme")]}, receive, send)
+
+    run(gateway, app, work, amounts=tokens, free=lambda status: status >= 400)
+    assert (gateway.used("tokens"), gateway.used("requests")) == (cost, 1)
+
+
+@pytest.mark.parametrize("is_stuck", [False, True])
+def test_a_request_waits_for_the_last_settlement_but_not_for_ever(
+    gateway: Gateway, monkeypatch: pytest.MonkeyPatch, is_stuck: bool
+) -> None:
+    monkeypatch.setattr("holdfast.asgi.SETTLE_WAIT_S", 0.1 if is_stuck else PATIENCE_S)
+    leave = holdfast.AsyncReservation._leave_now
+
+    async def work(app: App) -> None:
+        settling = asyncio.Event()
+        may_settle = asyncio.Event()
+
+        async def leave_late(reservation: holdfast.AsyncReservation) -> None:
+            if not settling.is_set():
+                settling.set()
+                await may_settle.wait()
+            await leave(reservation)
+
+        monkeypatch.setattr(holdfast.AsyncReservation, "_leave_now", leave_late)
+        first = asyncio.create_task(ask(app))
+        await settling.wait()
+        second = asyncio.create_task(ask(app))
+        for _ in range(3):
+            await ask(app, tenant="beta")
+        if is_stuck:
+            await asyncio.wait([second], timeout=PATIENCE_S)
+        assert second.done() == is_stuck
+        may_settle.set()
+        await asyncio.gather(first, second)
+
+    run(gateway, stream, work)

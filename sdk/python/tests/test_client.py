@@ -147,7 +147,7 @@ def test_a_wrong_settlement_does_not_end_the_reservation(gateway: Gateway, clien
     with client.reserve("acme", "chat.generate", tokens=600) as reservation:
         gateway.answers = [refusal(400, "INVALID")]
         with pytest.raises(holdfast.Invalid):
-            reservation.settle(tokns=212)
+            reservation.settle(tokens=212)
     assert gateway.used("tokens") == 600
 
 

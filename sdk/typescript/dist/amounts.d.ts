@@ -5,7 +5,19 @@ export type Amount = number | bigint;
 export type Amounts = {
     readonly [unit in Unit]?: Amount;
 };
-/** The amounts as the API reads them: large ones are text. */
-export declare function amountsDocument(field: string, amounts: Amounts): Record<string, number | string>;
+/** Amounts that a program states. `units` is another name for `tokens`, for a plan that has its own `unit_name`. */
+export type StatedAmounts = Amounts & {
+    readonly units?: Amount;
+};
+type NumbersDocument = Record<string, number | string>;
+/** Amounts to hold, as the API reads them. They must be whole. */
+export declare function amountsDocument(field: string, amounts: StatedAmounts): NumbersDocument;
+/** Amounts that were used, as the API reads them. A fraction is rounded up. */
+export declare function usageDocument(used: StatedAmounts): NumbersDocument;
+/** Numbers by name, as the API reads them: large ones are text. */
+export declare function numbersDocument(field: string, amounts: object, { roundsUp }?: {
+    roundsUp?: boolean | undefined;
+}): NumbersDocument;
 /** Parses an answer. A large number has its exact text beside it, under `NAME_str`; it becomes a bigint. */
 export declare function parseExact(text: string): unknown;
+export {};

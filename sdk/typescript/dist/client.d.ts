@@ -1,7 +1,8 @@
-import { type Amounts } from "./amounts.js";
+import { type StatedAmounts } from "./amounts.js";
 import { type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation } from "./reservation.js";
+import { type Balance, type TierChange } from "./tenants.js";
 import { type Details, type UsageQuery, type UsageReport, type UsageRows } from "./usage.js";
 export interface ClientOptions {
     /** From `holdfast key create`. The variable HOLDFAST_API_KEY unless set. */
@@ -33,7 +34,7 @@ export interface StartOptions {
 }
 export interface ReserveOptions extends Subject, StartOptions {
     /** Accept less than the amounts, but at least this. `reservation.receipt.reserved` says how much was granted. */
-    minimum?: Amounts;
+    minimum?: StatedAmounts;
     /** False: only hold the amounts. Call `reservation.start()` before the work begins. */
     start?: boolean;
     /** How long the amounts are held for work that was not started. The client renews it meanwhile. */
@@ -64,16 +65,16 @@ export declare class Client {
      *
      * `tenant` may be null if the key belongs to a tenant.
      */
-    reserve<T>(tenant: string | null, route: string, amounts: Amounts, work: Work<T>): Promise<T>;
-    reserve<T>(tenant: string | null, route: string, amounts: Amounts, options: ReserveOptions, work: Work<T>): Promise<T>;
+    reserve<T>(tenant: string | null, route: string, amounts: StatedAmounts, work: Work<T>): Promise<T>;
+    reserve<T>(tenant: string | null, route: string, amounts: StatedAmounts, options: ReserveOptions, work: Work<T>): Promise<T>;
     /** Without `work`, the caller ends the reservation: with `await using`, or with `finally { await reservation.end() }`. */
-    reserve(tenant: string | null, route: string, amounts: Amounts, options?: ReserveOptions): Promise<Reservation>;
+    reserve(tenant: string | null, route: string, amounts: StatedAmounts, options?: ReserveOptions): Promise<Reservation>;
     /** The reservation with this id, for example to settle the work of another process. The client does not renew it. */
     get(id: string): Promise<Reservation>;
     /** Ends a reservation whose work did not run, whether it was started or not. */
     cancel(id: string): Promise<Receipt>;
     /** Reports what was used already. It counts whatever the limits say, and once for each `id` (a ULID). */
-    report(tenant: string | null, route: string, used: Amounts, options?: Subject & {
+    report(tenant: string | null, route: string, used: StatedAmounts, options?: Subject & {
         id?: string;
         details?: Details;
     }): Promise<Receipt>;
@@ -81,6 +82,10 @@ export declare class Client {
     usageRows(query?: UsageQuery): Promise<UsageRows>;
     /** Sums of the usage record, by columns and labels. */
     usageReport(by?: readonly string[], query?: UsageQuery): Promise<UsageReport>;
+    /** The tenant's tier, and what it has used and has left. */
+    balance(tenant: string): Promise<Balance>;
+    /** Moves the tenant to a tier of the plan, or with null to the default tier. It needs an operator's key, and is safe to repeat. */
+    setTier(tenant: string, tier: string | null): Promise<TierChange>;
     /** Waits for reservations that the client still ends in the background. Call this before the program ends. */
     close(): Promise<void>;
 }

@@ -1,11 +1,12 @@
 import { sleep, untilEndOrAbort } from "./abort.js";
-import { amountsDocument } from "./amounts.js";
+import { amountsDocument, usageDocument } from "./amounts.js";
 import { Background } from "./background.js";
 import { Deadline, hasEnded, submit } from "./call.js";
 import { HoldfastError, Invalid, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { labelsDocument } from "./labels.js";
 import { Reservation, startOf } from "./reservation.js";
+import { decodeBalance, encodeTenant } from "./tenants.js";
 import { isUlid, ulid } from "./ulid.js";
 import { detailsDocument, queryOf } from "./usage.js";
 import { checkedWaitMs, OUTAGE_PAUSE_MS, Wait } from "./wait.js";
@@ -76,7 +77,7 @@ export class Client {
     /** Reports what was used already. It counts whatever the limits say, and once for each `id` (a ULID). */
     async report(tenant, route, used, options = {}) {
         const id = checked(options.id ?? this.#newId());
-        const document = { id, route, used: amountsDocument("used", used), ...subjectOf(tenant, options) };
+        const document = { id, route, used: usageDocument(used), ...subjectOf(tenant, options) };
         return this.#post(id, "/v1/usage", { ...document, details: detailsDocument(options.details) });
     }
     /** A page of the usage record. A key of a tenant or a user reads only its own rows. */
@@ -86,6 +87,15 @@ export class Client {
     /** Sums of the usage record, by columns and labels. */
     async usageReport(by = [], query = {}) {
         return this.#read(`/api/usage/report?${queryOf({ by: by.join(","), ...query })}`, "lines");
+    }
+    /** The tenant's tier, and what it has used and has left. */
+    async balance(tenant) {
+        return decodeBalance(await this.#read(`/api/quota/${encodeTenant(tenant)}`, "limits"));
+    }
+    /** Moves the tenant to a tier of the plan, or with null to the default tier. It needs an operator's key, and is safe to repeat. */
+    async setTier(tenant, tier) {
+        const path = `/api/admin/tenants/${encodeTenant(tenant)}/tier`;
+        return this.#submit({ kind: "change", id: "", method: "PUT", path, body: JSON.stringify({ tier }), answerHas: "changed" });
     }
     /** Waits for reservations that the client still ends in the background. Call this before the program ends. */
     async close() {
@@ -195,7 +205,7 @@ export class Client {
         return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document), plainBody });
     }
     async #read(path, answerHas) {
-        return (await this.#submit({ kind: "read", id: "", method: "GET", path, answerHas }));
+        return this.#submit({ kind: "read", id: "", method: "GET", path, answerHas });
     }
     async #submit(call, deadline = new Deadline(this.#deadlineMs), wait) {
         const answer = await submit(this.#http, call, deadline, wait);

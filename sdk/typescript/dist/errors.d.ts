@@ -33,6 +33,8 @@ export declare class Rejected extends HoldfastError {
     /** `global`, `tenant` or `user`. */
     get level(): string | undefined;
     get unit(): string | undefined;
+    /** The unit for people to read: the plan's name for it, such as `credits`, or else `unit`. */
+    get unitName(): string | undefined;
     /** When the limit resets (RFC 3339). */
     get resetAt(): string | undefined;
     /** What is left of the limit. */

@@ -38,6 +38,10 @@ export class Rejected extends HoldfastError {
     get unit() {
         return textOf(this.problem["unit"]);
     }
+    /** The unit for people to read: the plan's name for it, such as `credits`, or else `unit`. */
+    get unitName() {
+        return textOf(this.problem["unit_name"]) ?? this.unit;
+    }
     /** When the limit resets (RFC 3339). */
     get resetAt() {
         return textOf(this.problem["reset_at"]);

@@ -1,4 +1,4 @@
-import type { Amounts } from "./amounts.js";
+import type { StatedAmounts } from "./amounts.js";
 import type { Client } from "./client.js";
 import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
@@ -20,12 +20,18 @@ export interface BudgetOptions<Req, Res> {
     /** Labels that the plan declares. One without a value is left out. */
     labels?: (req: Req) => Maybe<Labels | undefined>;
     /** What to reserve. One request unless set. */
-    amounts?: (req: Req) => Maybe<Amounts>;
+    amounts?: (req: Req) => Maybe<StatedAmounts>;
     /**
      * What was used. Called when the response has ended or has broken off. Without it, or if it returns undefined, the held amounts
      * count, as an estimate. Not called if the handler has settled the reservation.
      */
-    used?: (req: Req, res: Res) => Maybe<Amounts | undefined>;
+    used?: (req: Req, res: Res) => Maybe<StatedAmounts | undefined>;
+    /**
+     * Which responses cost only one request, unless a usage is stated: `(status) => status >= 300`. A response that the server breaks
+     * off counts as 500. If a caller hangs up before the response, the handler has a minute to end it and state a usage. Otherwise
+     * the held amounts count.
+     */
+    free?: (status: number) => boolean;
     /** True: requests pass uncounted while the ledger cannot be reached. Otherwise they are refused with 503. */
     open?: boolean;
     /** How long a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it. */

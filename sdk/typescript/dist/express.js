@@ -1,7 +1,10 @@
 import { Invalid, Rejected, Unavailable, Unknown } from "./errors.js";
+import { trackSettlement, waitAtMost, waitForSettlements } from "./settlements.js";
 import { checkedWaitMs } from "./wait.js";
 /** Headers of the gateway that the caller gets. */
 const PASSED_ON = /^(retry-after|ratelimit|ratelimit-policy|x-should-retry|x-(quota|ratelimit|holdfast)-.*)$/;
+/** How long a handler keeps its reservation after its caller has left. */
+const HANDLER_WAIT_MS = 60_000;
 const reservations = new WeakMap();
 /** The reservation of a request, for handlers that settle it by themselves. Undefined if the request passed uncounted. */
 export function reservationOf(req) {
@@ -16,12 +19,21 @@ export function budget(client, options) {
     return async (req, res, next) => {
         const abort = waitMs > 0 ? new AbortController() : undefined;
         let reservation;
+        let payer = null;
         let isClosed = false;
+        const finish = async (held) => {
+            // Read at once: a handler may still respond after its caller has left.
+            const status = findStatus(res);
+            // Only with `free`: other programs may rely on a hang-up to free the slot, and never end the response.
+            if (options.free && status === undefined && !held.isEnding)
+                await waitAtMost(HANDLER_WAIT_MS, waitForEnd(res));
+            await trackSettlement(payer, settle(client, held, options, req, res, status));
+        };
         res.once("close", () => {
             isClosed = true;
             abort?.abort();
             if (reservation)
-                client.background.run(settle(client, reservation, options, req, res));
+                client.background.run(finish(reservation));
         });
         try {
             const [tenant, route, user, labels, amounts] = await Promise.all([
@@ -31,6 +43,8 @@ export function budget(client, options) {
                 options.labels?.(req),
                 options.amounts?.(req),
             ]);
+            payer = tenant;
+            await waitForSettlements(tenant);
             reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, waitMs, signal: abort?.signal });
         }
         catch (error) {
@@ -63,16 +77,47 @@ export function budget(client, options) {
         next();
     };
 }
-async function settle(client, reservation, options, req, res) {
-    try {
-        const used = reservation.isEnding ? undefined : await options.used?.(req, res);
-        if (used)
-            await reservation.settle(used);
-    }
-    catch (error) {
-        client.warn(`the usage of the reservation ${reservation.id} could not be reported`, error);
+/** The status of a closed response. Undefined if the caller has left before it began. */
+function findStatus(res) {
+    if (!res.headersSent)
+        return undefined;
+    return isBrokenByServer(res) ? 500 : res.statusCode;
+}
+/** After an exception, Express destroys the socket. A caller that hangs up leaves an end of input or a socket error. */
+function isBrokenByServer({ req, writableEnded, errored }) {
+    if (writableEnded || req?.httpVersionMajor !== 1 || !req.socket?.destroyed)
+        return false;
+    return req.socket.readableEnded === false && (req.socket.errored === null || req.socket.errored === (errored ?? null));
+}
+/** A closed response emits no event when the handler ends it. */
+function waitForEnd(res) {
+    return new Promise((resume) => {
+        const end = res.end.bind(res);
+        res.end = (...values) => {
+            resume();
+            return end(...values);
+        };
+    });
+}
+async function settle(client, reservation, options, req, res, status) {
+    const stated = () => options.used?.(req, res);
+    const waived = () => (status !== undefined && options.free?.(status) ? { requests: 1 } : undefined);
+    // If the handler has failed, `used` may fail too. The response is free all the same.
+    for (const findUsage of [stated, waived]) {
+        try {
+            const used = reservation.isEnding ? undefined : await findUsage();
+            if (used && !(isBlank(used) && waived()))
+                await reservation.settle(used);
+        }
+        catch (error) {
+            client.warn(`the usage of the reservation ${reservation.id} could not be reported`, error);
+        }
     }
     await reservation.end();
+}
+/** Such as `{ units: res.locals.units }` after a handler that has set nothing. */
+function isBlank(used) {
+    return typeof used === "object" && Object.values(used).every((amount) => amount === undefined);
 }
 function refuse(res, error) {
     if (error instanceof Rejected || error instanceof Invalid) {

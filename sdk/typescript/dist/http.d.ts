@@ -12,7 +12,7 @@ export interface Request {
     path: string;
     /** The same text for every attempt, so that the ledger recognizes a repeated one. */
     body?: string;
-    /** A member by which the gateway's answer differs from the page of a proxy: a list of this name, or else the text `id`. */
+    /** A member by which the gateway's answer differs from the page of a proxy: a list or boolean of this name, or else the text `id`. */
     answerHas?: string;
 }
 /** An answer of the gateway. */

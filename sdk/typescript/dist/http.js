@@ -26,7 +26,8 @@ async function send(http, url, request, timeoutMs) {
     const answer = { status, document: objectOf(text), headers };
     if (status >= 200 && status < 300) {
         const { answerHas } = request;
-        const isReceipt = answerHas ? Array.isArray(answer.document[answerHas]) : typeof answer.document["id"] === "string";
+        const member = answer.document[answerHas ?? "id"];
+        const isReceipt = answerHas ? Array.isArray(member) || typeof member === "boolean" : typeof member === "string";
         return isReceipt ? { kind: "done", answer } : { kind: "lost", answer, why: `the answer of ${url} is not a receipt` };
     }
     // The gateway has stored the settlement, and sends it when the ledger is back.

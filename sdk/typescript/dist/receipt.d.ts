@@ -58,6 +58,10 @@ export interface QuotaLine {
     id: string;
     level: "global" | "tenant" | "user";
     unit: Unit;
+    /** The plan's name for the unit, such as `credits`. */
+    unit_name?: string;
+    /** Only for a rate: what it lacks to be full. */
+    refilling?: Amount;
     /** The labels that this balance is for. Absent if the limit counts by no label. */
     labels?: Record<string, string>;
     used: Amount;

@@ -1,5 +1,5 @@
 /// <reference lib="esnext.disposable" preserve="true" />
-import { type Amounts } from "./amounts.js";
+import { type Amount, type StatedAmounts } from "./amounts.js";
 import type { StartOptions } from "./client.js";
 import type { Receipt, State, Tier } from "./receipt.js";
 import { type Details } from "./usage.js";
@@ -16,13 +16,17 @@ export declare class Reservation {
     get labels(): Record<string, string>;
     /** In a degraded tier, serve the request more cheaply. */
     get tier(): Tier;
+    /** How much of the plan's own unit was granted. */
+    get reservedUnits(): Amount;
+    /** How much of the plan's own unit was booked. Null until the reservation is settled. */
+    get usedUnits(): Amount | null;
     /** Starts a reservation that was made with `start: false`. Call this before the work begins. */
     start(options?: StartOptions): Promise<Receipt>;
     /**
      * Ends the reservation with what was used. Unused amounts are given back, and an overrun is booked in full. If `estimated`, units
      * that are not named count as held, and `correct` can correct them once. `details` are for the usage record.
      */
-    settle(used: Amounts, { estimated, details }?: {
+    settle(used: StatedAmounts, { estimated, details }?: {
         estimated?: boolean;
         details?: Details;
     }): Promise<Receipt>;
@@ -31,7 +35,7 @@ export declare class Reservation {
     /** Sets the end of the hold, or of the time to report the usage, to so many ms from now. */
     renew(ms?: number): Promise<Receipt>;
     /** Corrects an estimated settlement, once, to what was really used. */
-    correct(used: Amounts, reason?: string, details?: Details): Promise<Receipt>;
+    correct(used: StatedAmounts, reason?: string, details?: Details): Promise<Receipt>;
     /** Leaves the reservation to another program, which ends it by its id. */
     detach(): Receipt;
     /**

@@ -1,5 +1,5 @@
 /// <reference lib="esnext.disposable" preserve="true" />
-import { amountsDocument } from "./amounts.js";
+import { usageDocument } from "./amounts.js";
 import { unref } from "./background.js";
 import { hasEnded } from "./call.js";
 import { isUndecided, Unavailable, Unknown } from "./errors.js";
@@ -48,6 +48,15 @@ export class Reservation {
     get tier() {
         return this.#receipt.tier;
     }
+    /** How much of the plan's own unit was granted. */
+    get reservedUnits() {
+        return this.#receipt.reserved.tokens ?? 0;
+    }
+    /** How much of the plan's own unit was booked. Null until the reservation is settled. */
+    get usedUnits() {
+        const { actual } = this.#receipt;
+        return actual ? (actual.tokens ?? 0) : null;
+    }
     /** Whether the program has ended the reservation, or tries to. @internal */
     get isEnding() {
         return this.#ending !== undefined || this.#hasEnded;
@@ -73,7 +82,7 @@ export class Reservation {
      * that are not named count as held, and `correct` can correct them once. `details` are for the usage record.
      */
     async settle(used, { estimated, details } = {}) {
-        return this.#end("settle", { used: amountsDocument("used", used), estimated, details: detailsDocument(details) });
+        return this.#end("settle", { used: usageDocument(used), estimated, details: detailsDocument(details) });
     }
     /** Ends the reservation, since its work did not run. Nothing is used. */
     async release() {
@@ -87,7 +96,7 @@ export class Reservation {
     }
     /** Corrects an estimated settlement, once, to what was really used. */
     async correct(used, reason, details) {
-        return this.#change("correct", { used: amountsDocument("used", used), reason, details: detailsDocument(details) });
+        return this.#change("correct", { used: usageDocument(used), reason, details: detailsDocument(details) });
     }
     /** Leaves the reservation to another program, which ends it by its id. */
     detach() {

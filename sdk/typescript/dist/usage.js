@@ -1,4 +1,4 @@
-import { amountsDocument } from "./amounts.js";
+import { numbersDocument } from "./amounts.js";
 /** The details with the names of the API. The gateway checks the members. */
 export function detailsDocument(details) {
     if (!details)
@@ -7,7 +7,7 @@ export function detailsDocument(details) {
     const document = { provider_id: providerId, trace_id: traceId, ...others };
     for (const name of ["tokens", "fees", "prices", "factors"]) {
         const numbers = details[name];
-        document[name] = numbers && amountsDocument(`details.${name}`, numbers);
+        document[name] = numbers && numbersDocument(`details.${name}`, numbers);
     }
     return document;
 }

@@ -1,5 +1,5 @@
 import { sleep, untilEndOrAbort } from "./abort.js";
-import { amountsDocument, type Amounts } from "./amounts.js";
+import { amountsDocument, usageDocument, type StatedAmounts } from "./amounts.js";
 import { Background } from "./background.js";
 import { Deadline, hasEnded, submit, type Call } from "./call.js";
 import { HoldfastError, Invalid, Unknown } from "./errors.js";
@@ -8,6 +8,7 @@ import type { Http } from "./http.js";
 import { labelsDocument, type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation, startOf } from "./reservation.js";
+import { decodeBalance, encodeTenant, type Balance, type TierChange } from "./tenants.js";
 import { isUlid, ulid } from "./ulid.js";
 import { detailsDocument, queryOf, type Details, type UsageQuery, type UsageReport, type UsageRows } from "./usage.js";
 import { checkedWaitMs, OUTAGE_PAUSE_MS, Wait } from "./wait.js";
@@ -45,7 +46,7 @@ export interface StartOptions {
 
 export interface ReserveOptions extends Subject, StartOptions {
   /** Accept less than the amounts, but at least this. `reservation.receipt.reserved` says how much was granted. */
-  minimum?: Amounts;
+  minimum?: StatedAmounts;
   /** False: only hold the amounts. Call `reservation.start()` before the work begins. */
   start?: boolean;
   /** How long the amounts are held for work that was not started. The client renews it meanwhile. */
@@ -108,14 +109,14 @@ export class Client {
    *
    * `tenant` may be null if the key belongs to a tenant.
    */
-  reserve<T>(tenant: string | null, route: string, amounts: Amounts, work: Work<T>): Promise<T>;
-  reserve<T>(tenant: string | null, route: string, amounts: Amounts, options: ReserveOptions, work: Work<T>): Promise<T>;
+  reserve<T>(tenant: string | null, route: string, amounts: StatedAmounts, work: Work<T>): Promise<T>;
+  reserve<T>(tenant: string | null, route: string, amounts: StatedAmounts, options: ReserveOptions, work: Work<T>): Promise<T>;
   /** Without `work`, the caller ends the reservation: with `await using`, or with `finally { await reservation.end() }`. */
-  reserve(tenant: string | null, route: string, amounts: Amounts, options?: ReserveOptions): Promise<Reservation>;
+  reserve(tenant: string | null, route: string, amounts: StatedAmounts, options?: ReserveOptions): Promise<Reservation>;
   async reserve<T>(
     tenant: string | null,
     route: string,
-    amounts: Amounts,
+    amounts: StatedAmounts,
     optionsOrWork: ReserveOptions | Work<T> = {},
     work?: Work<T>,
   ): Promise<T | Reservation> {
@@ -150,11 +151,11 @@ export class Client {
   async report(
     tenant: string | null,
     route: string,
-    used: Amounts,
+    used: StatedAmounts,
     options: Subject & { id?: string; details?: Details } = {},
   ): Promise<Receipt> {
     const id = checked(options.id ?? this.#newId());
-    const document = { id, route, used: amountsDocument("used", used), ...subjectOf(tenant, options) };
+    const document = { id, route, used: usageDocument(used), ...subjectOf(tenant, options) };
     return this.#post(id, "/v1/usage", { ...document, details: detailsDocument(options.details) });
   }
 
@@ -166,6 +167,17 @@ export class Client {
   /** Sums of the usage record, by columns and labels. */
   async usageReport(by: readonly string[] = [], query: UsageQuery = {}): Promise<UsageReport> {
     return this.#read(`/api/usage/report?${queryOf({ by: by.join(","), ...query })}`, "lines");
+  }
+
+  /** The tenant's tier, and what it has used and has left. */
+  async balance(tenant: string): Promise<Balance> {
+    return decodeBalance(await this.#read(`/api/quota/${encodeTenant(tenant)}`, "limits"));
+  }
+
+  /** Moves the tenant to a tier of the plan, or with null to the default tier. It needs an operator's key, and is safe to repeat. */
+  async setTier(tenant: string, tier: string | null): Promise<TierChange> {
+    const path = `/api/admin/tenants/${encodeTenant(tenant)}/tier`;
+    return this.#submit<TierChange>({ kind: "change", id: "", method: "PUT", path, body: JSON.stringify({ tier }), answerHas: "changed" });
   }
 
   /** Waits for reservations that the client still ends in the background. Call this before the program ends. */
@@ -183,7 +195,7 @@ export class Client {
     return Date.now() + this.#aheadMs;
   }
 
-  async #reserve(tenant: string | null, route: string, amounts: Amounts, options: ReserveOptions): Promise<Reservation> {
+  async #reserve(tenant: string | null, route: string, amounts: StatedAmounts, options: ReserveOptions): Promise<Reservation> {
     const { start = true, minimum, key, signal } = options;
     if (options.waitMs !== undefined && options.id !== undefined) {
       throw new Invalid("waitMs cannot be used with id, since each ask needs a new id; use key instead", { reason: "INVALID" });
@@ -274,12 +286,12 @@ export class Client {
   }
 
   async #read<T>(path: string, answerHas: string): Promise<T> {
-    return (await this.#submit({ kind: "read", id: "", method: "GET", path, answerHas })) as T;
+    return this.#submit<T>({ kind: "read", id: "", method: "GET", path, answerHas });
   }
 
-  async #submit(call: Call, deadline = new Deadline(this.#deadlineMs), wait?: Wait): Promise<Receipt> {
+  async #submit<T = Receipt>(call: Call, deadline = new Deadline(this.#deadlineMs), wait?: Wait): Promise<T> {
     const answer = await submit(this.#http, call, deadline, wait);
-    return answer.document as unknown as Receipt;
+    return answer.document as T;
   }
 
   #newId(): string {

@@ -54,6 +54,11 @@ export class Rejected extends HoldfastError {
     return textOf(this.problem["unit"]);
   }
 
+  /** The unit for people to read: the plan's name for it, such as `credits`, or else `unit`. */
+  get unitName(): string | undefined {
+    return textOf(this.problem["unit_name"]) ?? this.unit;
+  }
+
   /** When the limit resets (RFC 3339). */
   get resetAt(): string | undefined {
     return textOf(this.problem["reset_at"]);

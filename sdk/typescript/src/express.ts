@@ -1,8 +1,9 @@
-import type { Amounts } from "./amounts.js";
+import type { StatedAmounts } from "./amounts.js";
 import type { Client } from "./client.js";
 import { Invalid, Rejected, Unavailable, Unknown, type HoldfastError } from "./errors.js";
 import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
+import { trackSettlement, waitAtMost, waitForSettlements } from "./settlements.js";
 import { checkedWaitMs } from "./wait.js";
 
 /** What the middleware needs of a response of Express or of Node.js. */
@@ -12,6 +13,13 @@ export interface ServerResponse {
   setHeader(name: string, value: string): unknown;
   end(body: string): unknown;
   once(event: "close", listener: () => void): unknown;
+}
+
+/** What Node.js tells about the end of a response. Other servers may lack it. */
+interface NodeResponse extends ServerResponse {
+  readonly writableEnded?: boolean;
+  readonly errored?: unknown;
+  readonly req?: { httpVersionMajor?: number; socket?: { destroyed?: boolean; readableEnded?: boolean; errored?: unknown } };
 }
 
 type Maybe<T> = T | Promise<T>;
@@ -25,12 +33,18 @@ export interface BudgetOptions<Req, Res> {
   /** Labels that the plan declares. One without a value is left out. */
   labels?: (req: Req) => Maybe<Labels | undefined>;
   /** What to reserve. One request unless set. */
-  amounts?: (req: Req) => Maybe<Amounts>;
+  amounts?: (req: Req) => Maybe<StatedAmounts>;
   /**
    * What was used. Called when the response has ended or has broken off. Without it, or if it returns undefined, the held amounts
    * count, as an estimate. Not called if the handler has settled the reservation.
    */
-  used?: (req: Req, res: Res) => Maybe<Amounts | undefined>;
+  used?: (req: Req, res: Res) => Maybe<StatedAmounts | undefined>;
+  /**
+   * Which responses cost only one request, unless a usage is stated: `(status) => status >= 300`. A response that the server breaks
+   * off counts as 500. If a caller hangs up before the response, the handler has a minute to end it and state a usage. Otherwise
+   * the held amounts count.
+   */
+  free?: (status: number) => boolean;
   /** True: requests pass uncounted while the ledger cannot be reached. Otherwise they are refused with 503. */
   open?: boolean;
   /** How long a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it. */
@@ -39,6 +53,9 @@ export interface BudgetOptions<Req, Res> {
 
 /** Headers of the gateway that the caller gets. */
 const PASSED_ON = /^(retry-after|ratelimit|ratelimit-policy|x-should-retry|x-(quota|ratelimit|holdfast)-.*)$/;
+
+/** How long a handler keeps its reservation after its caller has left. */
+const HANDLER_WAIT_MS = 60_000;
 
 const reservations = new WeakMap<object, Reservation>();
 
@@ -59,11 +76,19 @@ export function budget<Req extends object, Res extends ServerResponse>(
   return async (req, res, next) => {
     const abort = waitMs > 0 ? new AbortController() : undefined;
     let reservation: Reservation | undefined;
+    let payer: string | null = null;
     let isClosed = false;
+    const finish = async (held: Reservation): Promise<void> => {
+      // Read at once: a handler may still respond after its caller has left.
+      const status = findStatus(res);
+      // Only with `free`: other programs may rely on a hang-up to free the slot, and never end the response.
+      if (options.free && status === undefined && !held.isEnding) await waitAtMost(HANDLER_WAIT_MS, waitForEnd(res));
+      await trackSettlement(payer, settle(client, held, options, req, res, status));
+    };
     res.once("close", () => {
       isClosed = true;
       abort?.abort();
-      if (reservation) client.background.run(settle(client, reservation, options, req, res));
+      if (reservation) client.background.run(finish(reservation));
     });
     try {
       const [tenant, route, user, labels, amounts] = await Promise.all([
@@ -73,6 +98,8 @@ export function budget<Req extends object, Res extends ServerResponse>(
         options.labels?.(req),
         options.amounts?.(req),
       ]);
+      payer = tenant;
+      await waitForSettlements(tenant);
       reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, waitMs, signal: abort?.signal });
     } catch (error) {
       if (abort?.signal.aborted && error === abort.signal.reason) return;
@@ -99,20 +126,54 @@ export function budget<Req extends object, Res extends ServerResponse>(
   };
 }
 
-async function settle<Req, Res>(
+/** The status of a closed response. Undefined if the caller has left before it began. */
+function findStatus(res: NodeResponse): number | undefined {
+  if (!res.headersSent) return undefined;
+  return isBrokenByServer(res) ? 500 : res.statusCode;
+}
+
+/** After an exception, Express destroys the socket. A caller that hangs up leaves an end of input or a socket error. */
+function isBrokenByServer({ req, writableEnded, errored }: NodeResponse): boolean {
+  if (writableEnded || req?.httpVersionMajor !== 1 || !req.socket?.destroyed) return false;
+  return req.socket.readableEnded === false && (req.socket.errored === null || req.socket.errored === (errored ?? null));
+}
+
+/** A closed response emits no event when the handler ends it. */
+function waitForEnd(res: ServerResponse): Promise<void> {
+  return new Promise((resume) => {
+    const end = res.end.bind(res);
+    res.end = (...values) => {
+      resume();
+      return end(...values);
+    };
+  });
+}
+
+async function settle<Req, Res extends ServerResponse>(
   client: Client,
   reservation: Reservation,
   options: BudgetOptions<Req, Res>,
   req: Req,
   res: Res,
+  status: number | undefined,
 ): Promise<void> {
-  try {
-    const used = reservation.isEnding ? undefined : await options.used?.(req, res);
-    if (used) await reservation.settle(used);
-  } catch (error) {
-    client.warn(`the usage of the reservation ${reservation.id} could not be reported`, error);
+  const stated = () => options.used?.(req, res);
+  const waived = () => (status !== undefined && options.free?.(status) ? { requests: 1 } : undefined);
+  // If the handler has failed, `used` may fail too. The response is free all the same.
+  for (const findUsage of [stated, waived]) {
+    try {
+      const used = reservation.isEnding ? undefined : await findUsage();
+      if (used && !(isBlank(used) && waived())) await reservation.settle(used);
+    } catch (error) {
+      client.warn(`the usage of the reservation ${reservation.id} could not be reported`, error);
+    }
   }
   await reservation.end();
+}
+
+/** Such as `{ units: res.locals.units }` after a handler that has set nothing. */
+function isBlank(used: StatedAmounts): boolean {
+  return typeof used === "object" && Object.values(used).every((amount) => amount === undefined);
 }
 
 function refuse(res: ServerResponse, error: HoldfastError): void {

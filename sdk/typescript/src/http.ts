@@ -15,7 +15,7 @@ export interface Request {
   path: string;
   /** The same text for every attempt, so that the ledger recognizes a repeated one. */
   body?: string;
-  /** A member by which the gateway's answer differs from the page of a proxy: a list of this name, or else the text `id`. */
+  /** A member by which the gateway's answer differs from the page of a proxy: a list or boolean of this name, or else the text `id`. */
   answerHas?: string;
 }
 
@@ -63,7 +63,8 @@ async function send(http: Http, url: string, request: Request, timeoutMs: number
   const answer = { status, document: objectOf(text), headers };
   if (status >= 200 && status < 300) {
     const { answerHas } = request;
-    const isReceipt = answerHas ? Array.isArray(answer.document[answerHas]) : typeof answer.document["id"] === "string";
+    const member = answer.document[answerHas ?? "id"];
+    const isReceipt = answerHas ? Array.isArray(member) || typeof member === "boolean" : typeof member === "string";
     return isReceipt ? { kind: "done", answer } : { kind: "lost", answer, why: `the answer of ${url} is not a receipt` };
   }
   // The gateway has stored the settlement, and sends it when the ledger is back.

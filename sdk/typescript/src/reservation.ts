@@ -1,5 +1,5 @@
 /// <reference lib="esnext.disposable" preserve="true" />
-import { amountsDocument, type Amounts } from "./amounts.js";
+import { usageDocument, type Amount, type StatedAmounts } from "./amounts.js";
 import { unref } from "./background.js";
 import { hasEnded } from "./call.js";
 import type { Client, StartOptions } from "./client.js";
@@ -59,6 +59,17 @@ export class Reservation {
     return this.#receipt.tier;
   }
 
+  /** How much of the plan's own unit was granted. */
+  get reservedUnits(): Amount {
+    return this.#receipt.reserved.tokens ?? 0;
+  }
+
+  /** How much of the plan's own unit was booked. Null until the reservation is settled. */
+  get usedUnits(): Amount | null {
+    const { actual } = this.#receipt;
+    return actual ? (actual.tokens ?? 0) : null;
+  }
+
   /** Whether the program has ended the reservation, or tries to. @internal */
   get isEnding(): boolean {
     return this.#ending !== undefined || this.#hasEnded;
@@ -84,8 +95,8 @@ export class Reservation {
    * Ends the reservation with what was used. Unused amounts are given back, and an overrun is booked in full. If `estimated`, units
    * that are not named count as held, and `correct` can correct them once. `details` are for the usage record.
    */
-  async settle(used: Amounts, { estimated, details }: { estimated?: boolean; details?: Details } = {}): Promise<Receipt> {
-    return this.#end("settle", { used: amountsDocument("used", used), estimated, details: detailsDocument(details) });
+  async settle(used: StatedAmounts, { estimated, details }: { estimated?: boolean; details?: Details } = {}): Promise<Receipt> {
+    return this.#end("settle", { used: usageDocument(used), estimated, details: detailsDocument(details) });
   }
 
   /** Ends the reservation, since its work did not run. Nothing is used. */
@@ -100,8 +111,8 @@ export class Reservation {
   }
 
   /** Corrects an estimated settlement, once, to what was really used. */
-  async correct(used: Amounts, reason?: string, details?: Details): Promise<Receipt> {
-    return this.#change("correct", { used: amountsDocument("used", used), reason, details: detailsDocument(details) });
+  async correct(used: StatedAmounts, reason?: string, details?: Details): Promise<Receipt> {
+    return this.#change("correct", { used: usageDocument(used), reason, details: detailsDocument(details) });
   }
 
   /** Leaves the reservation to another program, which ends it by its id. */

@@ -1,4 +1,4 @@
-import { amountsDocument, type Amount } from "./amounts.js";
+import { numbersDocument, type Amount } from "./amounts.js";
 
 /** The classes that have their own prices. */
 export type TokenClass =
@@ -67,7 +67,7 @@ export function detailsDocument(details: Details | undefined): object | undefine
   const document: Record<string, unknown> = { provider_id: providerId, trace_id: traceId, ...others };
   for (const name of ["tokens", "fees", "prices", "factors"] as const) {
     const numbers = details[name];
-    document[name] = numbers && amountsDocument(`details.${name}`, numbers as Numbers);
+    document[name] = numbers && numbersDocument(`details.${name}`, numbers);
   }
   return document;
 }

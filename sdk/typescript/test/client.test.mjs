@@ -303,7 +303,7 @@ test("amounts are exact or refused", async (t) => {
     assert.ok(error instanceof Invalid && error.message.startsWith("amounts.tokens is "), `${wrong}: ${error}`);
   }
   await assert.rejects(client.reserve("acme", "chat.generate", 600), /amounts is not an object/);
-  await assert.rejects(reservation.settle({ tokens: 0.1 }), /used.tokens is 0.1/);
+  await assert.rejects(reservation.settle({ tokens: -0.1 }), /used.tokens is -0.1/);
   assert.equal(requests.length, 1);
 });
 

@@ -13,12 +13,13 @@ async function world(t, { answer, options, handler = (_req, res) => res.json({ t
   const { url, requests } = await gateway(t, answer);
   const warnings = [];
   const client = new Client(url, { deadlineMs: 200, fetch: patient, warn: (message) => warnings.push(message) });
-  const app = express();
+  const app = express().set("env", "test");
   const tenant = (req) => req.get("x-tenant") ?? "acme";
   app.use(budget(client, { tenant, route: (req) => req.path.slice(1), ...options }), handler);
   const errors = [];
-  app.use((error, _req, res, _next) => {
+  app.use((error, _req, res, next) => {
     errors.push(error);
+    if (res.headersSent) return next(error);
     res.status(500).end();
   });
   const server = app.listen(0, "127.0.0.1");
@@ -183,4 +184,103 @@ test("the wait ends when the caller leaves", { timeout: 30_000 }, async (t) => {
   await budget(client, { tenant: () => "acme", route: () => "chat", waitMs: 60_000, open: true })({}, res, assert.fail);
   await client.close();
   assert.deepEqual(steps(), ["reserve"]);
+});
+
+const free = (status) => status >= 400;
+const HELD = { used: {}, estimated: true };
+
+test("a free response costs one request, unless a usage is stated", async (t) => {
+  const waived = { used: { requests: 1 } };
+  const cases = [
+    // The status, `used`, the settlement, and the number of warnings.
+    [200, undefined, HELD, 0],
+    [404, undefined, waived, 0],
+    [404, () => ({ units: 2.5 }), { used: { tokens: 3 } }, 0],
+    [404, (_req, res) => ({ units: res.locals.units }), waived, 0],
+    [200, (_req, res) => ({ units: res.locals.units }), HELD, 1],
+    [500, (_req, res) => ({ units: res.locals.job.seconds }), waived, 1],
+  ];
+  for (const [status, used, settlement, warnings] of cases) {
+    const found = await world(t, { options: { free, used }, handler: (_req, res) => res.status(status).end() });
+    await (await fetch(found.address)).text();
+    assert.deepEqual([await settled(found), found.warnings.length], [[settlement], warnings], `${status} ${used}`);
+  }
+});
+
+test("a caller that hangs up before a free response pays the hold", async (t) => {
+  const events = new EventEmitter();
+  const found = await world(t, { options: { free }, handler: (_req, res) => events.emit("handled", res.status(500)) });
+  const request = get(found.address).on("error", () => {});
+  const [res] = await once(events, "handled");
+  res.once("close", () => res.end());
+  request.destroy();
+  await once(res, "close");
+  assert.deepEqual(await settled(found), [HELD]);
+});
+
+test("float noise is not rounded up", async (t) => {
+  const found = await world(t, { options: { used: () => ({ units: 3.0000000000000004, micros: 3.000001 }) } });
+  await (await fetch(found.address)).text();
+  assert.deepEqual(await settled(found), [{ used: { tokens: 3, micros: 4 } }]);
+});
+
+test("a request waits for its tenant's last settlement, but not for ever", { timeout: 30_000 }, async (t) => {
+  const events = new EventEmitter();
+  const stuck = once(events, "go on").then(() => undefined);
+  const found = await world(t, { options: { used: () => stuck } });
+  const beginMs = performance.now();
+  await (await fetch(found.address)).text();
+  await (await fetch(found.address)).text();
+  const tookMs = performance.now() - beginMs;
+  events.emit("go on");
+  assert.equal((await settled(found)).length, 2);
+  assert.ok(tookMs > 900, `${tookMs} ms`);
+});
+
+/** A world whose caller has hung up before the response. */
+async function abandon(t, options, beforeHangUp = () => {}) {
+  const events = new EventEmitter();
+  const found = await world(t, { options, handler: (_req, res) => events.emit("handled", res) });
+  const request = get(found.address).on("error", () => {});
+  const [res] = await once(events, "handled");
+  beforeHangUp();
+  request.destroy();
+  await once(res, "close");
+  await new Promise(setImmediate);
+  return { ...found, res };
+}
+
+test("with free, a handler states its usage after a hang-up", { timeout: 30_000 }, async (t) => {
+  const found = await abandon(t, { free, used: (_req, res) => res.locals.usage });
+  found.res.locals.usage = { units: 200 };
+  found.res.json({});
+  assert.deepEqual(await settled(found), [{ used: { tokens: 200 } }]);
+});
+
+test("a response that never ends is settled: at once, or with free after a minute", { timeout: 30_000 }, async (t) => {
+  assert.deepEqual(await settled(await abandon(t, {})), [HELD]);
+  const found = await abandon(t, { free }, () => t.mock.method(globalThis, "setTimeout"));
+  const [expire] = setTimeout.mock.calls.map((call) => call.arguments).find(([, ms]) => ms === 60_000);
+  expire();
+  assert.deepEqual(await settled(found), [HELD]);
+});
+
+test("a broken stream is free only if the server broke it", { timeout: 30_000 }, async (t) => {
+  const waived = { used: { requests: 1 } };
+  const cases = [
+    [({ next }) => next(new Error("the disk is full")), waived],
+    [({ res }) => res.destroy(new Error("the disk is full")), waived],
+    [({ request }) => request.destroy(), HELD],
+    [({ request }) => request.socket.resetAndDestroy(), HELD],
+  ];
+  for (const [breakOff, settlement] of cases) {
+    const exchange = {};
+    const handler = (_req, res, next) => Object.assign(exchange, { res, next }).res.write("word");
+    const found = await world(t, { options: { free }, handler });
+    exchange.request = get(found.address).on("error", () => {});
+    await once(exchange.request, "response");
+    breakOff(exchange);
+    await once(exchange.res, "close");
+    assert.deepEqual(await settled(found), [settlement], String(breakOff));
+  }
 });

@@ -1,6 +1,6 @@
 // What programs in TypeScript write. A test compiles it.
 import express from "express";
-import { Client, Rejected, Unknown, type Receipt } from "holdfast";
+import { Client, Rejected, Unknown, type Balance, type Receipt } from "holdfast";
 import { budget, reservationOf } from "holdfast/express";
 
 const client = new Client("http://127.0.0.1:8080", { key: "hf_acme_…" });
@@ -18,6 +18,12 @@ export async function work(): Promise<string> {
   return text;
 }
 
+export async function upgrade(): Promise<Balance> {
+  await client.reserve("acme", "render", { units: 30 }, (reservation) => reservation.settle({ units: reservation.reservedUnits }));
+  await client.setTier("acme", "pro");
+  return client.balance("acme");
+}
+
 export function explain(error: unknown): string | undefined {
   if (error instanceof Rejected) return `${error.limit}: again in ${error.retryAfterMs} ms`;
   if (error instanceof Unknown) return error.id;
@@ -30,6 +36,7 @@ express().use(
     route: (req) => req.path,
     labels: (req) => ({ run: req.get("x-run-id") }),
     used: (_req, res) => res.locals["usage"],
+    free: (status) => status >= 400,
   }),
   async (req, res) => {
     await reservationOf(req)?.settle({ tokens: 1 });

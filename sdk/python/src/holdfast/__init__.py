@@ -13,13 +13,16 @@ Reserve before the work, and settle what it used:
 from ._async_client import AsyncClient, AsyncReservation
 from ._client import Client, Reservation
 from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown
+from ._tenants import Balance, LimitBalance
 
 __all__ = [
     "AsyncClient",
     "AsyncReservation",
+    "Balance",
     "Client",
     "HoldfastError",
     "Invalid",
+    "LimitBalance",
     "Rejected",
     "Reservation",
     "Unavailable",

@@ -15,6 +15,7 @@ from ._gateways import Gateways
 from ._held import Held, insist, is_undecided, log
 from ._http import DEADLINE_S, answer_of, arguments, no_answer, settings
 from ._requests import Clock, Details, Labels, Reserving, checked, read_report, read_rows, report
+from ._tenants import Balance, change_tier, decode_balance, read_balance
 
 T = TypeVar("T")
 
@@ -101,7 +102,7 @@ class AsyncClient:
         optional_labels: Labels | None = None,
         id: str | None = None,
         details: Details | None = None,
-        **used: int,
+        **used: float,
     ) -> Mapping[str, Any]:
         """Reports what was used already. It counts whatever the limits say, and once for each `id`. Returns the receipt."""
         id = id or self._clock.new_id()
@@ -131,6 +132,17 @@ class AsyncClient:
     ) -> Mapping[str, Any]:
         """Sums of the usage record in `lines`, by columns and labels. `parameters` are those of `GET /api/usage/report`."""
         return await self._submit(read_report(by, where, parameters))
+
+    async def balance(self, tenant: str) -> Balance:
+        """The tenant's tier, and what it has used and has left."""
+        return decode_balance(await self._submit(read_balance(tenant)))
+
+    async def set_tier(self, tenant: str, tier: str | None) -> Mapping[str, Any]:
+        """Moves the tenant to a tier of the plan, or with None to the default tier. Returns `changed`, and perhaps a `warning`.
+
+        It needs an operator's key, and is safe to repeat.
+        """
+        return await self._submit(change_tier(tenant, tier))
 
     async def close(self) -> None:
         """Waits for reservations that the client still ends in the background, and closes the connections."""
@@ -237,7 +249,7 @@ class AsyncReservation(Held):
             self._renewal.cancel()
             self._renew_from_now()
 
-    async def settle(self, *, estimated: bool = False, details: Details | None = None, **used: int) -> None:
+    async def settle(self, *, estimated: bool = False, details: Details | None = None, **used: float) -> None:
         """Ends the reservation with what was used. Unused amounts are given back, and an overrun is booked in full.
 
         With `estimated`, units that are not named count as held, and `correct` can correct them once. `details` are for
@@ -254,7 +266,7 @@ class AsyncReservation(Held):
         await self._client._run(self._renew(seconds))
 
     async def correct(
-        self, *, reason: str | None = None, details: Details | None = None, **used: int
+        self, *, reason: str | None = None, details: Details | None = None, **used: float
     ) -> None:
         """Corrects an estimated settlement, once, to what was really used."""
         await self._client._run(self._correct(used, reason, details))

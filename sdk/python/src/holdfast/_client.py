@@ -16,6 +16,7 @@ from ._gateways import Gateways
 from ._held import Held, insist, is_undecided, log
 from ._http import DEADLINE_S, answer_of, arguments, no_answer, settings
 from ._requests import Clock, Details, Labels, Reserving, checked, read_report, read_rows, report
+from ._tenants import Balance, change_tier, decode_balance, read_balance
 
 T = TypeVar("T")
 
@@ -69,6 +70,7 @@ class Client:
 
         - `tenant` may be None if the client's key belongs to a tenant.
         - `amounts` are `tokens`, `micros` (money in millionths), `requests` and `slots`. The last two are 1 unless given.
+          `units` is another name for `tokens`, for a plan that has its own `unit_name`.
         - `labels` are those that the plan declares, such as `{"run": "r1"}`. A label whose value is None is left out.
         - `optional_labels` are for code that does not know the plan: those that the plan does not take from you have no effect.
         - `minimum` accepts less: `reservation.reserved` says how much was granted.
@@ -130,7 +132,7 @@ class Client:
         optional_labels: Labels | None = None,
         id: str | None = None,
         details: Details | None = None,
-        **used: int,
+        **used: float,
     ) -> Mapping[str, Any]:
         """Reports what was used already. It counts whatever the limits say, and once for each `id`. Returns the receipt."""
         id = id or self._clock.new_id()
@@ -160,6 +162,17 @@ class Client:
     ) -> Mapping[str, Any]:
         """Sums of the usage record in `lines`, by columns and labels. `parameters` are those of `GET /api/usage/report`."""
         return self._submit(read_report(by, where, parameters))
+
+    def balance(self, tenant: str) -> Balance:
+        """The tenant's tier, and what it has used and has left."""
+        return decode_balance(self._submit(read_balance(tenant)))
+
+    def set_tier(self, tenant: str, tier: str | None) -> Mapping[str, Any]:
+        """Moves the tenant to a tier of the plan, or with None to the default tier. Returns `changed`, and perhaps a `warning`.
+
+        It needs an operator's key, and is safe to repeat.
+        """
+        return self._submit(change_tier(tenant, tier))
 
     def close(self) -> None:
         """Waits for reservations that the client still ends in the background, and closes the connections."""
@@ -216,7 +229,7 @@ class Reservation(Held):
         if self._is_renewed:
             self._renew_from_now()
 
-    def settle(self, *, estimated: bool = False, details: Details | None = None, **used: int) -> None:
+    def settle(self, *, estimated: bool = False, details: Details | None = None, **used: float) -> None:
         """Ends the reservation with what was used. Unused amounts are given back, and an overrun is booked in full.
 
         With `estimated`, units that are not named count as held, and `correct` can correct them once. `details` are for
@@ -232,7 +245,7 @@ class Reservation(Held):
         """Sets the end of the hold, or of the time to report the usage, to so many seconds from now."""
         self._client._run(self._renew(seconds))
 
-    def correct(self, *, reason: str | None = None, details: Details | None = None, **used: int) -> None:
+    def correct(self, *, reason: str | None = None, details: Details | None = None, **used: float) -> None:
         """Corrects an estimated settlement, once, to what was really used."""
         self._client._run(self._correct(used, reason, details))
 

@@ -57,6 +57,11 @@ class Rejected(HoldfastError):
         return self.problem.get("unit")
 
     @property
+    def unit_name(self) -> str | None:
+        """The unit for people to read: the plan's name for it, such as `credits`, or else `unit`."""
+        return self.problem.get("unit_name") or self.unit
+
+    @property
     def reset_at(self) -> str | None:
         """When the limit resets (RFC 3339)."""
         return self.problem.get("reset_at")

@@ -7,9 +7,10 @@ import time
 from collections.abc import Mapping
 from typing import Any, Callable
 
+from ._amounts import encode_usage
 from ._calls import ENDED, NOTHING, Deadline, Pause, Receipt, Request, Steps, cancel, post, submit
 from ._errors import HoldfastError, Invalid, Unavailable, Unknown
-from ._requests import Clock, Details, amounts_of, details_of, milliseconds, start_of
+from ._requests import Clock, Details, details_of, milliseconds, start_of
 
 log = logging.getLogger("holdfast")
 
@@ -76,13 +77,24 @@ class Held:
         return {unit: amount for unit, amount in amounts.items() if isinstance(amount, int)}
 
     @property
+    def reserved_units(self) -> int:
+        """How much of the plan's own unit was granted."""
+        return self.reserved.get("tokens", 0)
+
+    @property
+    def used_units(self) -> int | None:
+        """How much of the plan's own unit was booked. None until the reservation is settled."""
+        actual = self._receipt.get("actual")
+        return None if actual is None else int(actual.get("tokens", 0))
+
+    @property
     def has_ended(self) -> bool:
         """Whether nothing is held any more, or the gateway has stored the settlement to send it later."""
         return self.state in ENDED or self._receipt.get("journaled") is True
 
-    def use(self, **used: int) -> None:
-        """Notes what the work has used, without a call. Leaving `with` settles it."""
-        self._used = amounts_of("used", used)
+    def use(self, **used: float) -> None:
+        """Notes what the work has used, without a call. Leaving `with` settles it. A fraction is rounded up."""
+        self._used = encode_usage(used)
 
     def describe(self, details: Details) -> None:
         """Notes details for the usage record, without a call. They go with a later end that has none of its own."""
@@ -90,6 +102,11 @@ class Held:
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.id} {self.state}>"
+
+    def _waive_hold(self) -> None:
+        """Makes the work cost only one request, unless it has stated a usage."""
+        if self._used is None:
+            self.use(requests=1)
 
     def _submit(self, request: Request) -> Steps[None]:
         self._receipt = {**self._receipt, **(yield from submit(request, Deadline(self._seconds)))}
@@ -107,7 +124,7 @@ class Held:
     def _settle(
         self, used: Mapping[str, object], estimated: bool, details: Details | None = None
     ) -> Steps[None]:
-        document = {"used": amounts_of("used", used), "estimated": estimated or None}
+        document = {"used": encode_usage(used), "estimated": estimated or None}
         return self._described(self._finish, "settle", document, details)
 
     def _described(
@@ -139,7 +156,7 @@ class Held:
     def _correct(
         self, used: Mapping[str, object], reason: str | None, details: Details | None
     ) -> Steps[None]:
-        document = {"used": amounts_of("used", used), "reason": reason}
+        document = {"used": encode_usage(used), "reason": reason}
         return self._described(self._submit, "correct", document, details)
 
     def _finish(self, end: Request) -> Steps[None]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import operator
 import os
 import re
 import time
@@ -11,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Optional
 from urllib.parse import urlencode, urlsplit
 
+from ._amounts import encode_amounts, encode_usage
 from ._calls import (
     ENDED,
     NOTHING,
@@ -29,7 +29,6 @@ from ._calls import (
 from ._errors import HoldfastError, Invalid, Rejected
 from ._wait import OUTAGE_PAUSE_S, Wait, checked_wait
 
-AMOUNT_MAX = 2**64 - 1
 DIGITS = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 ULID = re.compile(f"[0-7][{DIGITS}]{{25}}", re.IGNORECASE)
 NEW_ID_TRIES = 3
@@ -52,22 +51,6 @@ def checked(id: object) -> str:
     if isinstance(id, str) and ULID.fullmatch(id):
         return id.upper()
     raise Invalid(f"the id {id!r} is not a ULID", reason="INVALID")
-
-
-def amounts_of(field: str, amounts: Mapping[str, object]) -> dict[str, int]:
-    """Refuses what is no whole number from 0 to 2^64 - 1. The gateway checks the names of the units."""
-    checked_amounts = {}
-    for unit, amount in amounts.items():
-        try:
-            # Integers of other libraries are exact, too. True is none, and a float may be rounded.
-            number = -1 if isinstance(amount, bool) else operator.index(amount)  # type: ignore[arg-type]
-        except TypeError:
-            number = -1
-        if not 0 <= number <= AMOUNT_MAX:
-            message = f"{field}.{unit} is {amount!r}; an amount is a whole number from 0 to 2^64 - 1"
-            raise Invalid(message, reason="INVALID")
-        checked_amounts[unit] = number
-    return checked_amounts
 
 
 def labels_of(field: str, labels: object) -> dict[str, str] | None:
@@ -174,12 +157,12 @@ class Reserving:
         self._body = encode(
             {
                 "route": route,
-                "amounts": amounts_of("amounts", amounts),
+                "amounts": encode_amounts("amounts", amounts),
                 "tenant": tenant,
                 **names,
                 "labels": labels_of("labels", labels),
                 "optional_labels": labels_of("optional_labels", optional_labels),
-                "minimum": None if minimum is None else amounts_of("minimum", minimum),
+                "minimum": None if minimum is None else encode_amounts("minimum", minimum),
                 "hold_ttl_ms": milliseconds(hold_ttl),
                 "start": self._start,
             }
@@ -281,7 +264,7 @@ def report(
     document = {
         "id": checked(id),
         "route": route,
-        "used": amounts_of("used", used),
+        "used": encode_usage(used),
         "tenant": tenant,
         **names,
         "labels": labels_of("labels", labels),

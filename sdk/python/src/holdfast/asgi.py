@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from contextlib import closing, suppress
 from typing import Any, TypeVar, Union
 
+from ._asgi_exchange import SETTLE_WAIT_S, Exchange, Settlement, wait_for_settlements
 from ._asgi_inbox import Inbox
 from ._async_client import AsyncClient, AsyncReservation, Reserve
 from ._calls import cancel
@@ -47,7 +48,7 @@ class Uncounted:
 
     tier = "NORMAL"
 
-    def use(self, **used: int) -> None:
+    def use(self, **used: float) -> None:
         """Does nothing."""
 
     async def __aenter__(self) -> Uncounted:
@@ -63,11 +64,13 @@ class Limits:
     - `tenant` names who pays. A request without a tenant (None) is not counted.
     - `user`, `labels`, `route` and `amounts` say more about the request. By default there is no user and no label, the route is
       `http`, and the request counts as one.
+    - `free` says which responses cost only one request, unless the application states a usage: `lambda status: status >= 300`.
+      An exception before the response's end counts as 500.
     - `open=True` lets requests pass uncounted while the limits cannot be checked. Otherwise they get 503.
     - `wait` is how many seconds a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it.
     - `client` is an `AsyncClient`. By default the middleware makes one from HOLDFAST_URL and HOLDFAST_API_KEY.
 
-    The application finds the reservation in `request.state.holdfast`, and says there what it has used: `use(tokens=212)`.
+    The application finds the reservation in `request.state.holdfast`, and says there what it has used: `use(units=12)`.
     Limits on money count only `micros`, so state that unit both there and in `amounts`.
     """
 
@@ -80,6 +83,7 @@ class Limits:
         labels: Of[Labels] = lambda _: {},
         route: Of[str] = lambda _: "http",
         amounts: Of[Mapping[str, int]] = lambda _: {},
+        free: Callable[[int], bool] | None = None,
         open: bool = False,
         wait: float | None = None,
         client: AsyncClient | None = None,
@@ -87,6 +91,7 @@ class Limits:
         self._app = app
         self._tenant, self._user, self._route, self._amounts = tenant, user, route, amounts
         self._labels = labels
+        self._free = free
         self._open = open
         self._wait = checked_wait(wait) or None
         self._client = client or AsyncClient()
@@ -105,26 +110,40 @@ class Limits:
 
     async def _serve(self, scope: Scope, inbox: Inbox, send: Send) -> None:
         try:
-            reservation = await self._reserve(scope, inbox)
+            tenant = await _value(self._tenant(scope))
+            reservation = Uncounted() if tenant is None else await self._reserve(tenant, scope, inbox)
         except HoldfastError as error:
             await _refuse(error, send)
             return
         if reservation is None:
             return
-        async with reservation:
-            scope.setdefault("state", {})["holdfast"] = reservation
-            if isinstance(reservation, AsyncReservation):
-                send = _adding(reservation.headers, send)
+        scope.setdefault("state", {})["holdfast"] = reservation
+        if tenant is None or isinstance(reservation, Uncounted):
             await self._app(scope, inbox.receive, send)
+            return
+        with closing(Settlement(tenant)) as settlement:
+            async with reservation:
+                exchange = Exchange(inbox.receive, _adding(reservation.headers, send), settlement)
+                try:
+                    await self._app(scope, exchange.receive, exchange.send)
+                except asyncio.CancelledError:
+                    # Some servers cancel the application when its caller leaves.
+                    exchange.note_disconnect()
+                    raise
+                except Exception:
+                    exchange.note_exception()
+                    raise
+                finally:
+                    settlement.expect_within(SETTLE_WAIT_S)
+                    if self._free is not None and exchange.status is not None and self._free(exchange.status):
+                        reservation._waive_hold()
 
-    async def _reserve(self, scope: Scope, inbox: Inbox) -> AsyncReservation | Uncounted | None:
+    async def _reserve(self, tenant: str, scope: Scope, inbox: Inbox) -> AsyncReservation | Uncounted | None:
         """None if the caller has left during a wait."""
-        tenant = await _value(self._tenant(scope))
-        if tenant is None:
-            return Uncounted()
         user, route = await _value(self._user(scope)), await _value(self._route(scope))
         labels = await _value(self._labels(scope))
         amounts: dict[str, Any] = {**await _value(self._amounts(scope))}
+        await wait_for_settlements(tenant)
         try:
             reserve = self._client.reserve(
                 tenant, route, user=user, labels=labels, quota=True, wait=self._wait, **amounts

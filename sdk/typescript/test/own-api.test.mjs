@@ -1,0 +1,134 @@
+// A service that sells credits: `units`, balances and tiers. Its cluster has the plan of `holdfast up --plan api`.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import express from "express";
+import { Client } from "holdfast";
+import { budget } from "holdfast/express";
+import { cluster } from "./cluster.mjs";
+import { gateway, lost, patient } from "./gateway.mjs";
+import { repository } from "./install.mjs";
+
+async function connect(t, answer) {
+  const { url, requests } = await gateway(t, answer);
+  return { client: new Client(url, { fetch: patient }), requests };
+}
+
+test("units are sent as tokens, and rounded up", async (t) => {
+  const { client, requests } = await connect(t);
+  const reservation = await client.reserve("acme", "render", { units: 30 }, { minimum: { units: 5 } });
+  await reservation.settle({ units: 2.1 }, { estimated: true, details: { fees: { units: 1 } } });
+  await reservation.correct({ units: 3n });
+  await client.report("acme", "render", { tokens: 2.5 });
+  const [reserve, ...usages] = requests.map(({ body }) => body);
+  assert.deepEqual([reserve.amounts, reserve.minimum], [{ tokens: 30 }, { tokens: 5 }]);
+  assert.deepEqual(usages.map(({ used }) => used), [{ tokens: 3 }, { tokens: 3 }, { tokens: 3 }]);
+  assert.deepEqual(usages[0].details, { fees: { units: 1 } });
+});
+
+test("a wrong usage is refused in the caller's words", async (t) => {
+  const { client, requests } = await connect(t);
+  const usages = [-0.5, NaN, Infinity, 2 ** 53, true, "3", null].map((units) => ({ units }));
+  for (const used of [...usages, { credits: 3 }, 3]) {
+    await assert.rejects(client.report("acme", "render", used), { name: "Invalid", message: /^used(?!.*token)/ });
+  }
+  await assert.rejects(client.reserve("acme", "render", { units: 0, tokens: 0 }), /both units and tokens/);
+  assert.deepEqual(requests, []);
+});
+
+test("a tenant cannot change the path", async (t) => {
+  const { client, requests } = await connect(t);
+  for (const tenant of ["", ".", "..", undefined]) {
+    await assert.rejects(client.balance(tenant), /Invalid: the tenant/);
+    await assert.rejects(client.setTier(tenant, "pro"), /Invalid: the tenant/);
+  }
+  assert.deepEqual(requests, []);
+});
+
+test("a change of tier is repeated until it is answered", async (t) => {
+  const answers = [lost, [200, "a proxy's page"], [200, { changed: false }]];
+  const { client } = await connect(t, () => answers.shift());
+  assert.deepEqual(await client.setTier("acme", null), { changed: false });
+});
+
+test("a balance without an allowance has no figures", async (t) => {
+  const { client } = await connect(t, () => [200, { tier: "NORMAL", limits: [] }]);
+  const { tier, unit, remaining } = await client.balance("acme");
+  assert.deepEqual([tier, unit, remaining], [null, null, null]);
+});
+
+test("with the plan for an API", async (t) => {
+  const found = await cluster(t, readFileSync(join(repository, "cli/plans/api.yaml"), "utf8"));
+  if (!found) return;
+  const client = new Client(found.url, { deadlineMs: 120_000 });
+
+  await t.test("a customer spends its credits and upgrades", async () => {
+    const tenant = "shop/ada?#%41";
+    const reservation = await client.reserve(tenant, "render", { units: 995 });
+    assert.deepEqual([reservation.reservedUnits, reservation.usedUnits], [995, null]);
+    await reservation.settle({ units: 989.5 });
+    assert.equal(reservation.usedUnits, 990);
+    const refusal = { name: "Rejected", unitName: "credits", message: /^(?!.*token).*credits.*upgrade your plan/ };
+    await assert.rejects(client.reserve(tenant, "render", { units: 30 }), refusal);
+    const before = await client.balance(tenant);
+    assert.deepEqual([before.tier, before.unit, before.used, before.remaining], ["free", "credits", 990, 10]);
+    assert.ok(before.resetAt);
+
+    assert.equal((await client.setTier(tenant, "pro")).changed, true);
+    assert.equal((await client.setTier(tenant, "pro")).changed, false);
+    const after = await client.reserve(tenant, "render", { units: 30 }, () => client.balance(tenant));
+    assert.deepEqual([after.tier, after.used, after.held, after.limit], ["pro", 990, 30, 100_000]);
+    const rate = after.limits.find(({ id }) => id === "rate");
+    assert.deepEqual([rate.limit, rate.used, typeof rate.refilling], [600, null, "number"]);
+
+    await assert.rejects(client.setTier(tenant, "gold"), /Invalid: .*gold/);
+    await assert.rejects(client.setTier(tenant, undefined), /Invalid: .*tier/);
+    await client.setTier(tenant, null);
+    assert.equal((await client.balance(tenant)).tier, "free");
+  });
+
+  await t.test("Express leaves errors free and keeps the limits", async (t) => {
+    const app = express().set("env", "test");
+    app.use(
+      budget(client, {
+        tenant: () => "acme",
+        route: () => "http",
+        amounts: () => ({ units: 30 }),
+        used: (_req, res) => ({ units: res.locals.units }),
+        free: (status) => status >= 400,
+      }),
+    );
+    app.get("/broken", () => Promise.reject(new Error("the disk is full")));
+    app.get("/render", (_req, res) => {
+      res.locals.units = 2.5;
+      res.end();
+    });
+    const server = app.listen(0, "127.0.0.1");
+    await once(server, "listening");
+    t.after(() => server.close());
+    const call = async (path) => {
+      const response = await fetch(`http://127.0.0.1:${server.address().port}${path}`);
+      // Waits for the settlement.
+      await client.close();
+      return response;
+    };
+
+    for (const [path, status] of [["/none", 404], ["/broken", 500], ["/render", 200]]) {
+      const response = await call(path);
+      assert.deepEqual([response.status, response.headers.get("x-ratelimit-limit-credits")], [status, "1000"]);
+      assert.doesNotMatch([...response.headers].join(), /token/);
+    }
+    const { used, held } = await client.balance("acme");
+    assert.deepEqual([used, held], [3, 0]);
+
+    const running = [await client.reserve("acme", "http", {}), await client.reserve("acme", "http", {})];
+    assert.equal((await (await call("/none")).json()).limit, "parallel");
+    await client.setTier("acme", "pro");
+    assert.equal((await call("/none")).status, 404);
+    await Promise.all(running.map((reservation) => reservation.end()));
+    await client.report("acme", "http", { requests: 10_000 });
+    assert.equal((await (await call("/none")).json()).limit, "rate");
+  });
+});
