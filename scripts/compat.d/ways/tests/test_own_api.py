@@ -1,0 +1,160 @@
+"""Follows docs/guides/own-api.md in a shell. Only the ports differ, and the packages are installed already."""
+
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import httpx
+import pytest
+from processes import REPOSITORY, free_port
+from tenants import HOLDFAST, until
+
+PAGE = (REPOSITORY / "docs/guides/own-api.md").read_text()
+PATIENCE_S = 60
+ULID = re.compile(r"\b[0-9A-Z]{26}\b")
+END_MARK = "exit status: "
+# What runs in place of the commands that need a registry.
+INSTALLS = {
+    'python3 -m venv venv && venv/bin/pip install "$sdk/python" fastapi uvicorn': (
+        f'ln -s "{sys.prefix}" venv && export PYTHONPATH="$sdk/python/src"'
+    ),
+    'npm init --yes && npm install "$sdk/typescript" express': (
+        'mkdir node_modules && ln -s "$sdk/typescript" node_modules/holdfast && ln -s "$NODE_PACKAGES/express" node_modules'
+    ),
+}
+
+
+class Reader:
+    """Somebody with a new home folder, who pastes the page into a shell."""
+
+    def __init__(self, home: Path) -> None:
+        ports = {"8080": free_port(), "3000": free_port()}
+        self.gateway = f"http://127.0.0.1:{ports['8080']}"
+        self.service = f"http://127.0.0.1:{ports['3000']}"
+        page = re.sub(r"\b(8080|3000)\b", lambda found: str(ports[found[0]]), PAGE)
+        self.unread = dict(section.split("\n", 1) for section in re.split(r"\n##+ ", page) if "```" in section)
+        self.folder = home / "renderer"
+        checkout = home / "checkout"
+        checkout.mkdir()
+        (checkout / "sdk").symlink_to(REPOSITORY / "sdk")
+        (checkout / "holdfast").symlink_to(HOLDFAST)
+        environment = {
+            "HOME": str(home),
+            "PATH": f"{checkout}:{os.environ['PATH']}",
+            "HOLDFAST_DEADLINE": "30s",
+            "HOLDFAST_GATEWAY_LISTEN": self.gateway.removeprefix("http://"),
+            **{f"HOLDFAST_{name}_LISTEN": f"127.0.0.1:{free_port()}" for name in ("CLIENT", "PEER", "HTTP")},
+            **{name: os.environ[name] for name in ("NODE_PACKAGES", "PYTHONPYCACHEPREFIX")},
+        }
+        self._http = httpx.Client(timeout=PATIENCE_S, headers={"connection": "close"})
+        self._shell = subprocess.Popen(
+            ["bash", "-o", "pipefail"], cwd=checkout, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
+
+    def run(self, command: str, status: int = 0) -> str:
+        print(f"{{ {command}\n}} </dev/null; printf '\\n{END_MARK}%s\\n' $?", file=self._shell.stdin, flush=True)
+        output = ""
+        for line in self._shell.stdout:
+            if line.startswith(END_MARK):
+                assert int(line.removeprefix(END_MARK)) == status, f"{command}\n{output}"
+                return output.strip()
+            output += line
+        raise AssertionError(f"the shell has ended at: {command}")
+
+    def start(self, command: str, url: str, status: int) -> None:
+        """Starts a server, and waits until the URL answers with this status."""
+        self.run(f"{command} >&2 &")
+
+        def is_ready() -> bool:
+            self.run("kill -0 $!")
+            try:
+                return self._http.get(url).status_code == status
+            except httpx.TransportError:
+                return False
+
+        until(f"{url} answers", is_ready, PATIENCE_S)
+
+    def follow(self, heading: str) -> None:
+        section = self.unread.pop(heading)
+        for name, code in re.findall(r"Save this as `(\S+)`:\n\n```\w+\n(.*?)```", section, re.DOTALL):
+            (self.folder / name).write_text(code)
+        for command, shown in re.findall(r"^\$ (.*)\n((?:[^$`].*\n)*)", section, re.MULTILINE):
+            if command.startswith("holdfast up"):
+                self.start(command, f"{self.gateway}/readyz", 200)
+            elif command.endswith("&"):
+                self.start(command.removesuffix("&"), f"{self.service}/billing", 401)
+            elif " install " in command:
+                self.run(INSTALLS[command])
+            else:
+                output = self.run(command)
+                if shown:
+                    assert re.fullmatch(re.escape(shown.strip()).replace("…", ".*"), output), f"{command}\n{output}"
+                    self.wait_for_settlements("acme")
+
+    def wait_for_settlements(self, customer: str) -> None:
+        """A middleware settles after the response."""
+        url = f"{self.gateway}/api/quota/{customer}"
+        headers = {"authorization": f"Bearer {(self.folder / 'service.key').read_text().strip()}"}
+
+        def is_settled() -> bool:
+            quota = self._http.get(url, headers=headers)
+            return quota.is_success and not any(limit["held"] for limit in quota.json()["limits"])
+
+        until(f"{customer} holds nothing", is_settled, PATIENCE_S)
+
+    def call(self, key: str, method: str, path: str) -> httpx.Response:
+        return self._http.request(method, self.service + path, headers={"x-api-key": key})
+
+    def close(self) -> None:
+        self._http.close()
+        self._shell.communicate("kill -9 $(jobs -p); wait\n", timeout=PATIENCE_S)
+
+
+@pytest.fixture
+def reader(tmp_path: Path) -> Iterator[Reader]:
+    reader = Reader(tmp_path)
+    yield reader
+    reader.close()
+
+
+@pytest.mark.parametrize(("framework", "language"), [("FastAPI", "Python"), ("Express", "JavaScript")])
+def test_the_guide_works_as_written(reader: Reader, framework: str, language: str) -> None:
+    upgrade = re.findall(r"\$ (.*)", reader.unread[f"In {language}"])[0]
+    for heading in ("Start Holdfast", "Create two keys", f"With {framework}", "Call it as a customer"):
+        reader.follow(heading)
+
+    assert reader.call("unknown", "POST", "/render?pages=1").status_code == 401
+    assert reader.call("beta-secret", "GET", "/missing").status_code == 404
+    for method, path in (("GET", "/docs"), ("GET", "/billing/"), ("OPTIONS", "/render"), ("POST", "/render/")):
+        assert reader.call("beta-secret", method, path).status_code != 429
+    assert reader.call("beta-secret", "POST", "/render?pages=99").status_code == 422
+    reader.wait_for_settlements("beta")
+    paid = reader.call("beta-secret", "POST", "/render?pages=1")
+    assert paid.headers["x-ratelimit-remaining-credits"] == "970"
+    listing = "holdfast usage list --tenant beta --where tokens=3"
+    until("the request is listed", lambda: ULID.search(reader.run(listing)), PATIENCE_S)
+    refund = re.findall(r"`(holdfast usage reverse .*?)`", PAGE)[0]
+    reader.run(refund.replace("ID", ULID.findall(reader.run(listing))[0]))
+    reader.wait_for_settlements("beta")
+    assert reader.call("beta-secret", "GET", "/billing").json()["remaining"] == 1000
+
+    with ThreadPoolExecutor(2) as workers:
+        statuses = set(workers.map(lambda _: reader.call("beta-secret", "POST", "/render?pages=1").status_code, range(30)))
+    assert statuses == {200}, "a customer can use both its slots without a pause"
+
+    for heading in (f"In {language}", "After the upgrade", "Change the plan"):
+        reader.follow(heading)
+    assert len(reader.unread) == 2, "only the other language's sections are left"
+
+    reader.run(upgrade.replace(" pro", " free"))
+    assert "operator" in reader.run(upgrade.replace("payments.key", "service.key") + " 2>&1", status=1)
+    refusal = reader.call("acme-secret", "POST", "/render?pages=1")
+    assert refusal.status_code == 429
+    assert refusal.json()["detail"].endswith("upgrade at https://example.com/prices")
+
+    reader.run("kill $!")
+    until("the service has ended", lambda: reader.run("kill -0 $! 2>/dev/null || echo ended") == "ended", PATIENCE_S)
