@@ -160,6 +160,8 @@ fn the_program_reads_each_variable_that_a_message_names() {
         program.build();
         // The first two are prefixes. Codex reads the third, as the console's settings for it say.
         let mut known = BTreeSet::from(["HOLDFAST_", "HOLDFAST_GATEWAY_", "HOLDFAST_KEY"].map(String::from));
+        // The SDKs read these.
+        known.extend(["HOLDFAST_URL", "HOLDFAST_API_KEY"].map(String::from));
         known.extend(keys::<NodeConfig>().iter().map(|key| env_name::<NodeConfig>(key)));
         known.extend(keys::<GatewayConfig>().iter().map(|key| env_name::<GatewayConfig>(key)));
         let mut open = vec![&program];
