@@ -109,6 +109,9 @@ async fn free_responses_cost_only_what_the_handler_states() {
     ] {
         let answering = ask(&service, path);
         member.next().await.answer().await;
+        if path == "/crash" {
+            member.next().await.refuse(is_started()).await;
+        }
         let settle = member.next().await;
         let (units, is_estimate) = settled(&settle);
         assert_eq!((units.unwrap_or(0), is_estimate), wanted, "{path}");
