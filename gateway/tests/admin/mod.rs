@@ -41,7 +41,11 @@ tenants:
 const OPERATOR: &str = "hf_ops_secret";
 
 fn usual_plan() -> String {
-    plan("    execution_max: { tokens: 100_000 }\n", LIMITS)
+    plan("    execution_max: { tokens: 100_000 }\n", LIMITS).replacen(
+        "routes:",
+        "tiers: { pro: {} }\nroutes:",
+        1,
+    )
 }
 
 /// Two tenants in two departments, and a gateway.

@@ -104,7 +104,7 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
     ("getTenant", "GET /tenants/$T", "", LED),
     ("setTenant", "PUT /tenants/$T", r#"{"limits": {"team": {"amount": "300.$N EUR"}}}"#, OPERATORS),
     ("removeTenant", "DELETE /tenants/$T", "", OPERATORS),
-    ("setTenantTier", "PUT /tenants/new$N/tier", r#"{"tier": null}"#, &["P"]),
+    ("setTenantTier", "PUT /tenants/new$N/tier", r#"{"tier": "pro"}"#, &["P"]),
     ("setTenantLabels", "PATCH /tenants/new$N/labels", r#"{"department": "other"}"#, &["P"]),
     ("setWebhook", "PUT /tenants/$T/webhook", r#"{"url": "$ID"}"#, OPERATORS),
     ("listWebhooks", "GET /webhooks?tenant=$T", "", OPERATORS),
