@@ -513,7 +513,7 @@ fn each_fault_of_the_rest_has_its_answer() {
         ("currency: EUR", "currency: appears twice; first on line 2"),
         (
             "<<: {}",
-            "<<: is not a known key here; known keys are schema, currency, prices, allowed_models, id_window, expiring_grace, events_kept, statements_kept, ceilings, routes, labels, limits, tiers, tenants, defaults",
+            "<<: is not a known key here; known keys are schema, currency, unit_name, refusal_advice, prices, allowed_models, id_window, expiring_grace, events_kept, statements_kept, ceilings, routes, labels, limits, tiers, tenants, defaults",
         ),
     ];
     for (rest, problem) in table {
