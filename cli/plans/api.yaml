@@ -13,7 +13,8 @@ routes:
 limits:
   month: { scope: tenant, unit: credits, period: { limit: 1_000, every: month } }
   rate: { scope: tenant, unit: requests, bucket: { amount: 60, per: 1m } }
-  parallel: { scope: tenant, unit: slots, concurrency: 2 }
+  # A slot is freed just after the response, so a customer's next request may have to wait for it.
+  parallel: { scope: tenant, unit: slots, concurrency: 2, wait_max: 5s }
 
 # To upgrade a customer: holdfast tenant set acme --tier pro
 tiers:

@@ -183,7 +183,10 @@ def test_a_response_gets_the_quota_headers_that_it_lacks(gateway: Gateway) -> No
         ("", 0),
         ("raise", 0),
         ("use raise", 3),
-        ("200 raise", 0),
+        ("200 raise", 600),
+        ("zero 200 raise", 0),
+        ("zero 200 use raise", 3),
+        ("303", 600),
         ("200 end raise", 600),
         ("200 disconnect raise", 600),
         ("disconnect use 200", 3),
@@ -201,6 +204,8 @@ def test_a_free_response_costs_one_request(gateway: Gateway, script: str, cost: 
                 await send({"type": "http.response.start", "status": int(step)})
             elif step == "end":
                 await send({"type": "http.response.body"})
+            elif step == "zero":
+                scope["state"]["holdfast"].use(units=0)
             elif step == "use":
                 scope["state"]["holdfast"].use(units=2.5)
             elif step == "settle":
@@ -225,35 +230,3 @@ def test_a_free_response_costs_one_request(gateway: Gateway, script: str, cost: 
 
     run(gateway, app, work, amounts=tokens, free=lambda status: status >= 400)
     assert (gateway.used("tokens"), gateway.used("requests")) == (cost, 1)
-
-
-@pytest.mark.parametrize("is_stuck", [False, True])
-def test_a_request_waits_for_the_last_settlement_but_not_for_ever(
-    gateway: Gateway, monkeypatch: pytest.MonkeyPatch, is_stuck: bool
-) -> None:
-    monkeypatch.setattr("holdfast.asgi.SETTLE_WAIT_S", 0.1 if is_stuck else PATIENCE_S)
-    leave = holdfast.AsyncReservation._leave_now
-
-    async def work(app: App) -> None:
-        settling = asyncio.Event()
-        may_settle = asyncio.Event()
-
-        async def leave_late(reservation: holdfast.AsyncReservation) -> None:
-            if not settling.is_set():
-                settling.set()
-                await may_settle.wait()
-            await leave(reservation)
-
-        monkeypatch.setattr(holdfast.AsyncReservation, "_leave_now", leave_late)
-        first = asyncio.create_task(ask(app))
-        await settling.wait()
-        second = asyncio.create_task(ask(app))
-        for _ in range(3):
-            await ask(app, tenant="beta")
-        if is_stuck:
-            await asyncio.wait([second], timeout=PATIENCE_S)
-        assert second.done() == is_stuck
-        may_settle.set()
-        await asyncio.gather(first, second)
-
-    run(gateway, stream, work)

@@ -1,3 +1,5 @@
+/** A longer timer would fire at once. */
+export declare const TIMER_MAX_MS: number;
 /** Work that goes on after the call that began it. */
 export declare class Background {
     #private;

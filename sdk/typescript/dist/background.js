@@ -2,6 +2,8 @@ import { Invalid, isUndecided } from "./errors.js";
 /** How long the client tries to end a reservation. After that, only an operator can end one that was started. */
 const INSIST_MS = 15 * 60_000;
 const INSIST_PAUSE_MS = 2_000;
+/** A longer timer would fire at once. */
+export const TIMER_MAX_MS = 2 ** 31 - 1;
 /** Work that goes on after the call that began it. */
 export class Background {
     #running = new Set();

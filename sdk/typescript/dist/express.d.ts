@@ -6,6 +6,7 @@ import type { Reservation } from "./reservation.js";
 export interface ServerResponse {
     statusCode: number;
     readonly headersSent: boolean;
+    readonly writableEnded?: boolean;
     setHeader(name: string, value: string): unknown;
     end(body: string): unknown;
     once(event: "close", listener: () => void): unknown;
@@ -27,11 +28,16 @@ export interface BudgetOptions<Req, Res> {
      */
     used?: (req: Req, res: Res) => Maybe<StatedAmounts | undefined>;
     /**
-     * Which responses cost only one request, unless a usage is stated: `(status) => status >= 300`. A response that the server breaks
-     * off counts as 500. If a caller hangs up before the response, the handler has a minute to end it and state a usage. Otherwise
-     * the held amounts count.
+     * Which responses cost only one request, unless a usage is stated: `(status) => status >= 400`. The status that was sent decides,
+     * also if the response breaks off.
      */
     free?: (status: number) => boolean;
+    /**
+     * How long a handler keeps its slot if its caller hangs up before the response. Then an estimate is booked. If the handler ends a
+     * broken response later, `used` is called again to correct it. By default a minute with `free`. Without both options, a hang-up
+     * settles at once.
+     */
+    handlerWaitMs?: number | undefined;
     /** True: requests pass uncounted while the ledger cannot be reached. Otherwise they are refused with 503. */
     open?: boolean;
     /** How long a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it. */

@@ -1,9 +1,9 @@
+import { TIMER_MAX_MS, unref } from "./background.js";
 import { Invalid, Rejected, Unavailable, Unknown } from "./errors.js";
-import { trackSettlement, waitAtMost, waitForSettlements } from "./settlements.js";
 import { checkedWaitMs } from "./wait.js";
 /** Headers of the gateway that the caller gets. */
 const PASSED_ON = /^(retry-after|ratelimit|ratelimit-policy|x-should-retry|x-(quota|ratelimit|holdfast)-.*)$/;
-/** How long a handler keeps its reservation after its caller has left. */
+/** Express does not tell whether a handler still runs, and a handler may never end a closed response. */
 const HANDLER_WAIT_MS = 60_000;
 const reservations = new WeakMap();
 /** The reservation of a request, for handlers that settle it by themselves. Undefined if the request passed uncounted. */
@@ -16,18 +16,29 @@ export function reservationOf(req) {
  */
 export function budget(client, options) {
     const waitMs = checkedWaitMs(options.waitMs);
+    const handlerWaitMs = checkedWaitMs(options.handlerWaitMs ?? HANDLER_WAIT_MS, "handlerWaitMs");
+    // Other programs may rely on a hang-up to free the slot.
+    const followsHandler = options.free !== undefined || options.handlerWaitMs !== undefined;
     return async (req, res, next) => {
         const abort = waitMs > 0 ? new AbortController() : undefined;
         let reservation;
-        let payer = null;
         let isClosed = false;
         const finish = async (held) => {
             // Read at once: a handler may still respond after its caller has left.
-            const status = findStatus(res);
-            // Only with `free`: other programs may rely on a hang-up to free the slot, and never end the response.
-            if (options.free && status === undefined && !held.isEnding)
-                await waitAtMost(HANDLER_WAIT_MS, waitForEnd(res));
-            await trackSettlement(payer, settle(client, held, options, req, res, status));
+            const status = res.headersSent ? res.statusCode : undefined;
+            const settle = async () => {
+                await reportUsage(client, held, options, req, res, status, (used) => held.settle(used));
+                await held.end();
+            };
+            if (!followsHandler || res.writableEnded || held.isEnding)
+                return settle();
+            const ended = waitForEnd(res);
+            // A broken stream is not waited for: `pipe` never ends it.
+            if (status === undefined && (await endsWithin(handlerWaitMs, ended)))
+                return settle();
+            await reportUsage(client, held, options, req, res, status, (used) => held.settleProvisionally(used));
+            await held.settleProvisionally();
+            void ended.then(() => client.background.run(settle()));
         };
         res.once("close", () => {
             isClosed = true;
@@ -43,8 +54,6 @@ export function budget(client, options) {
                 options.labels?.(req),
                 options.amounts?.(req),
             ]);
-            payer = tenant;
-            await waitForSettlements(tenant);
             reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, waitMs, signal: abort?.signal });
         }
         catch (error) {
@@ -77,17 +86,14 @@ export function budget(client, options) {
         next();
     };
 }
-/** The status of a closed response. Undefined if the caller has left before it began. */
-function findStatus(res) {
-    if (!res.headersSent)
-        return undefined;
-    return isBrokenByServer(res) ? 500 : res.statusCode;
-}
-/** After an exception, Express destroys the socket. A caller that hangs up leaves an end of input or a socket error. */
-function isBrokenByServer({ req, writableEnded, errored }) {
-    if (writableEnded || req?.httpVersionMajor !== 1 || !req.socket?.destroyed)
-        return false;
-    return req.socket.readableEnded === false && (req.socket.errored === null || req.socket.errored === (errored ?? null));
+function endsWithin(ms, ended) {
+    return new Promise((resume) => {
+        const timer = unref(setTimeout(() => resume(false), Math.min(ms, TIMER_MAX_MS)));
+        void ended.then(() => {
+            clearTimeout(timer);
+            resume(true);
+        });
+    });
 }
 /** A closed response emits no event when the handler ends it. */
 function waitForEnd(res) {
@@ -99,7 +105,8 @@ function waitForEnd(res) {
         };
     });
 }
-async function settle(client, reservation, options, req, res, status) {
+/** Books the stated usage, or else one request for a free status. `status` is undefined if none was sent. */
+async function reportUsage(client, reservation, options, req, res, status, book) {
     const stated = () => options.used?.(req, res);
     const waived = () => (status !== undefined && options.free?.(status) ? { requests: 1 } : undefined);
     // If the handler has failed, `used` may fail too. The response is free all the same.
@@ -107,13 +114,12 @@ async function settle(client, reservation, options, req, res, status) {
         try {
             const used = reservation.isEnding ? undefined : await findUsage();
             if (used && !(isBlank(used) && waived()))
-                await reservation.settle(used);
+                await book(used);
         }
         catch (error) {
             client.warn(`the usage of the reservation ${reservation.id} could not be reported`, error);
         }
     }
-    await reservation.end();
 }
 /** Such as `{ units: res.locals.units }` after a handler that has set nothing. */
 function isBlank(used) {

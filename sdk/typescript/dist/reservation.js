@@ -1,6 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { usageDocument } from "./amounts.js";
-import { unref } from "./background.js";
+import { TIMER_MAX_MS, unref } from "./background.js";
 import { hasEnded } from "./call.js";
 import { isUndecided, Unavailable, Unknown } from "./errors.js";
 import { detailsDocument } from "./usage.js";
@@ -8,8 +8,6 @@ import { detailsDocument } from "./usage.js";
 const RENEW_AGAIN_MS = 1_000;
 /** However short the hold is. */
 const RENEW_MIN_MS = 20;
-/** A longer timer would fire at once. */
-const RENEW_MAX_MS = 2 ** 31 - 1;
 /** A reservation. Each call may be repeated after an error: the same content gets the same receipt. */
 export class Reservation {
     /** Whether an earlier request with the same idempotency key made the reservation. Then the client does not end it by itself. */
@@ -18,6 +16,8 @@ export class Reservation {
     #receipt;
     /** The last end that the program has asked for, unless the ledger refused it. */
     #ending;
+    /** The settlement of `settleProvisionally`. */
+    #estimate;
     /** Whether a start has no answer. */
     #mayBeStarted = false;
     #isLeft = false;
@@ -59,7 +59,10 @@ export class Reservation {
     }
     /** Whether the program has ended the reservation, or tries to. @internal */
     get isEnding() {
-        return this.#ending !== undefined || this.#hasEnded;
+        return this.#ending !== undefined || this.#isFinal;
+    }
+    get #isFinal() {
+        return this.#hasEnded && this.#estimate === undefined;
     }
     get #hasEnded() {
         return hasEnded(this.state) || this.#receipt.journaled === true;
@@ -83,6 +86,16 @@ export class Reservation {
      */
     async settle(used, { estimated, details } = {}) {
         return this.#end("settle", { used: usageDocument(used), estimated, details: detailsDocument(details) });
+    }
+    /** Books the usage so far, or else the hold, for work that may go on. A later `settle` or `release` corrects it. @internal */
+    async settleProvisionally(used) {
+        if (this.#isLeft || this.isEnding || this.#estimate)
+            return;
+        // In an estimate, a unit that is not named would count as held.
+        const document = { used: used ? { tokens: 0, micros: 0, ...usageDocument(used) } : {}, estimated: true };
+        this.#estimate = () => this.#change("settle", document);
+        clearTimeout(this.#timer);
+        await this.#client.background.end(this.id, this.#estimate);
     }
     /** Ends the reservation, since its work did not run. Nothing is used. */
     async release() {
@@ -110,14 +123,14 @@ export class Reservation {
      */
     async end() {
         clearTimeout(this.#timer);
-        if (this.#isLeft || this.isRepeated || this.#hasEnded)
+        if (this.#isLeft || this.isRepeated || this.#isFinal)
             return;
         this.#isLeft = true;
         const { background } = this.#client;
         // After an end without an outcome, the program has waited long enough.
         if (this.#ending)
             background.endLater(this.id, this.#ending);
-        else
+        else if (!this.#estimate)
             await background.end(this.id, () => this.#leave());
     }
     /** Renews the reservation from now on. @internal */
@@ -139,7 +152,7 @@ export class Reservation {
     }
     async #end(step, document) {
         // If the outcome stays unknown, only the same end may be repeated.
-        const ending = () => this.#change(step, document);
+        const ending = () => (this.#estimate ? this.#replaceEstimate(document) : this.#change(step, document));
         this.#ending = ending;
         try {
             return await ending();
@@ -149,6 +162,14 @@ export class Reservation {
                 this.#ending = undefined;
             throw error;
         }
+    }
+    async #replaceEstimate(settlement) {
+        // The estimate may not have reached the ledger yet.
+        if (!hasEnded(this.state))
+            await this.#estimate?.();
+        const receipt = await this.#change("correct", { ...settlement, estimated: undefined });
+        this.#isLeft = true;
+        return receipt;
     }
     async #change(step, document) {
         const receipt = await this.#client.change(this.id, step, document);
@@ -169,7 +190,7 @@ export class Reservation {
             const self = weak.deref();
             if (self)
                 void self.#renew();
-        }, Math.min(Math.max(ms, RENEW_MIN_MS), RENEW_MAX_MS)));
+        }, Math.min(Math.max(ms, RENEW_MIN_MS), TIMER_MAX_MS)));
     }
     async #renew() {
         try {

@@ -1,8 +1,8 @@
 import { Invalid, Rejected } from "./errors.js";
 /** Short, since a new leader learns of a place only from its next ask. */
 export declare const OUTAGE_PAUSE_MS = 250;
-/** The option `waitMs`. 0 if it is not set. */
-export declare function checkedWaitMs(waitMs?: unknown): number;
+/** An option such as `waitMs`. 0 if it is not set. */
+export declare function checkedWaitMs(waitMs?: unknown, name?: string): number;
 /** The time and the place of a reserve that may wait in a limit's line, over all its asks. It begins when it is made. */
 export declare class Wait {
     #private;

@@ -4,6 +4,9 @@ import { Invalid, isUndecided, type HoldfastError } from "./errors.js";
 const INSIST_MS = 15 * 60_000;
 const INSIST_PAUSE_MS = 2_000;
 
+/** A longer timer would fire at once. */
+export const TIMER_MAX_MS = 2 ** 31 - 1;
+
 /** Work that goes on after the call that began it. */
 export class Background {
   readonly #running = new Set<Promise<void>>();

@@ -1,25 +1,19 @@
 import type { StatedAmounts } from "./amounts.js";
+import { TIMER_MAX_MS, unref } from "./background.js";
 import type { Client } from "./client.js";
 import { Invalid, Rejected, Unavailable, Unknown, type HoldfastError } from "./errors.js";
 import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
-import { trackSettlement, waitAtMost, waitForSettlements } from "./settlements.js";
 import { checkedWaitMs } from "./wait.js";
 
 /** What the middleware needs of a response of Express or of Node.js. */
 export interface ServerResponse {
   statusCode: number;
   readonly headersSent: boolean;
+  readonly writableEnded?: boolean;
   setHeader(name: string, value: string): unknown;
   end(body: string): unknown;
   once(event: "close", listener: () => void): unknown;
-}
-
-/** What Node.js tells about the end of a response. Other servers may lack it. */
-interface NodeResponse extends ServerResponse {
-  readonly writableEnded?: boolean;
-  readonly errored?: unknown;
-  readonly req?: { httpVersionMajor?: number; socket?: { destroyed?: boolean; readableEnded?: boolean; errored?: unknown } };
 }
 
 type Maybe<T> = T | Promise<T>;
@@ -40,11 +34,16 @@ export interface BudgetOptions<Req, Res> {
    */
   used?: (req: Req, res: Res) => Maybe<StatedAmounts | undefined>;
   /**
-   * Which responses cost only one request, unless a usage is stated: `(status) => status >= 300`. A response that the server breaks
-   * off counts as 500. If a caller hangs up before the response, the handler has a minute to end it and state a usage. Otherwise
-   * the held amounts count.
+   * Which responses cost only one request, unless a usage is stated: `(status) => status >= 400`. The status that was sent decides,
+   * also if the response breaks off.
    */
   free?: (status: number) => boolean;
+  /**
+   * How long a handler keeps its slot if its caller hangs up before the response. Then an estimate is booked. If the handler ends a
+   * broken response later, `used` is called again to correct it. By default a minute with `free`. Without both options, a hang-up
+   * settles at once.
+   */
+  handlerWaitMs?: number | undefined;
   /** True: requests pass uncounted while the ledger cannot be reached. Otherwise they are refused with 503. */
   open?: boolean;
   /** How long a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it. */
@@ -54,7 +53,7 @@ export interface BudgetOptions<Req, Res> {
 /** Headers of the gateway that the caller gets. */
 const PASSED_ON = /^(retry-after|ratelimit|ratelimit-policy|x-should-retry|x-(quota|ratelimit|holdfast)-.*)$/;
 
-/** How long a handler keeps its reservation after its caller has left. */
+/** Express does not tell whether a handler still runs, and a handler may never end a closed response. */
 const HANDLER_WAIT_MS = 60_000;
 
 const reservations = new WeakMap<object, Reservation>();
@@ -73,17 +72,27 @@ export function budget<Req extends object, Res extends ServerResponse>(
   options: BudgetOptions<Req, Res>,
 ): (req: Req, res: Res, next: (error?: unknown) => void) => Promise<void> {
   const waitMs = checkedWaitMs(options.waitMs);
+  const handlerWaitMs = checkedWaitMs(options.handlerWaitMs ?? HANDLER_WAIT_MS, "handlerWaitMs");
+  // Other programs may rely on a hang-up to free the slot.
+  const followsHandler = options.free !== undefined || options.handlerWaitMs !== undefined;
   return async (req, res, next) => {
     const abort = waitMs > 0 ? new AbortController() : undefined;
     let reservation: Reservation | undefined;
-    let payer: string | null = null;
     let isClosed = false;
     const finish = async (held: Reservation): Promise<void> => {
       // Read at once: a handler may still respond after its caller has left.
-      const status = findStatus(res);
-      // Only with `free`: other programs may rely on a hang-up to free the slot, and never end the response.
-      if (options.free && status === undefined && !held.isEnding) await waitAtMost(HANDLER_WAIT_MS, waitForEnd(res));
-      await trackSettlement(payer, settle(client, held, options, req, res, status));
+      const status = res.headersSent ? res.statusCode : undefined;
+      const settle = async (): Promise<void> => {
+        await reportUsage(client, held, options, req, res, status, (used) => held.settle(used));
+        await held.end();
+      };
+      if (!followsHandler || res.writableEnded || held.isEnding) return settle();
+      const ended = waitForEnd(res);
+      // A broken stream is not waited for: `pipe` never ends it.
+      if (status === undefined && (await endsWithin(handlerWaitMs, ended))) return settle();
+      await reportUsage(client, held, options, req, res, status, (used) => held.settleProvisionally(used));
+      await held.settleProvisionally();
+      void ended.then(() => client.background.run(settle()));
     };
     res.once("close", () => {
       isClosed = true;
@@ -98,8 +107,6 @@ export function budget<Req extends object, Res extends ServerResponse>(
         options.labels?.(req),
         options.amounts?.(req),
       ]);
-      payer = tenant;
-      await waitForSettlements(tenant);
       reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, waitMs, signal: abort?.signal });
     } catch (error) {
       if (abort?.signal.aborted && error === abort.signal.reason) return;
@@ -126,16 +133,14 @@ export function budget<Req extends object, Res extends ServerResponse>(
   };
 }
 
-/** The status of a closed response. Undefined if the caller has left before it began. */
-function findStatus(res: NodeResponse): number | undefined {
-  if (!res.headersSent) return undefined;
-  return isBrokenByServer(res) ? 500 : res.statusCode;
-}
-
-/** After an exception, Express destroys the socket. A caller that hangs up leaves an end of input or a socket error. */
-function isBrokenByServer({ req, writableEnded, errored }: NodeResponse): boolean {
-  if (writableEnded || req?.httpVersionMajor !== 1 || !req.socket?.destroyed) return false;
-  return req.socket.readableEnded === false && (req.socket.errored === null || req.socket.errored === (errored ?? null));
+function endsWithin(ms: number, ended: Promise<void>): Promise<boolean> {
+  return new Promise((resume) => {
+    const timer = unref(setTimeout(() => resume(false), Math.min(ms, TIMER_MAX_MS)));
+    void ended.then(() => {
+      clearTimeout(timer);
+      resume(true);
+    });
+  });
 }
 
 /** A closed response emits no event when the handler ends it. */
@@ -149,13 +154,15 @@ function waitForEnd(res: ServerResponse): Promise<void> {
   });
 }
 
-async function settle<Req, Res extends ServerResponse>(
+/** Books the stated usage, or else one request for a free status. `status` is undefined if none was sent. */
+async function reportUsage<Req, Res extends ServerResponse>(
   client: Client,
   reservation: Reservation,
   options: BudgetOptions<Req, Res>,
   req: Req,
   res: Res,
   status: number | undefined,
+  book: (used: StatedAmounts) => Promise<unknown>,
 ): Promise<void> {
   const stated = () => options.used?.(req, res);
   const waived = () => (status !== undefined && options.free?.(status) ? { requests: 1 } : undefined);
@@ -163,12 +170,11 @@ async function settle<Req, Res extends ServerResponse>(
   for (const findUsage of [stated, waived]) {
     try {
       const used = reservation.isEnding ? undefined : await findUsage();
-      if (used && !(isBlank(used) && waived())) await reservation.settle(used);
+      if (used && !(isBlank(used) && waived())) await book(used);
     } catch (error) {
       client.warn(`the usage of the reservation ${reservation.id} could not be reported`, error);
     }
   }
-  await reservation.end();
 }
 
 /** Such as `{ units: res.locals.units }` after a handler that has set nothing. */

@@ -1,6 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { usageDocument, type Amount, type StatedAmounts } from "./amounts.js";
-import { unref } from "./background.js";
+import { TIMER_MAX_MS, unref } from "./background.js";
 import { hasEnded } from "./call.js";
 import type { Client, StartOptions } from "./client.js";
 import { isUndecided, Unavailable, Unknown } from "./errors.js";
@@ -11,8 +11,6 @@ import { detailsDocument, type Details } from "./usage.js";
 const RENEW_AGAIN_MS = 1_000;
 /** However short the hold is. */
 const RENEW_MIN_MS = 20;
-/** A longer timer would fire at once. */
-const RENEW_MAX_MS = 2 ** 31 - 1;
 
 /** A reservation. Each call may be repeated after an error: the same content gets the same receipt. */
 export class Reservation {
@@ -22,6 +20,8 @@ export class Reservation {
   #receipt: Receipt;
   /** The last end that the program has asked for, unless the ledger refused it. */
   #ending: (() => Promise<Receipt>) | undefined;
+  /** The settlement of `settleProvisionally`. */
+  #estimate: (() => Promise<Receipt>) | undefined;
   /** Whether a start has no answer. */
   #mayBeStarted = false;
   #isLeft = false;
@@ -72,7 +72,11 @@ export class Reservation {
 
   /** Whether the program has ended the reservation, or tries to. @internal */
   get isEnding(): boolean {
-    return this.#ending !== undefined || this.#hasEnded;
+    return this.#ending !== undefined || this.#isFinal;
+  }
+
+  get #isFinal(): boolean {
+    return this.#hasEnded && this.#estimate === undefined;
   }
 
   get #hasEnded(): boolean {
@@ -97,6 +101,16 @@ export class Reservation {
    */
   async settle(used: StatedAmounts, { estimated, details }: { estimated?: boolean; details?: Details } = {}): Promise<Receipt> {
     return this.#end("settle", { used: usageDocument(used), estimated, details: detailsDocument(details) });
+  }
+
+  /** Books the usage so far, or else the hold, for work that may go on. A later `settle` or `release` corrects it. @internal */
+  async settleProvisionally(used?: StatedAmounts): Promise<void> {
+    if (this.#isLeft || this.isEnding || this.#estimate) return;
+    // In an estimate, a unit that is not named would count as held.
+    const document = { used: used ? { tokens: 0, micros: 0, ...usageDocument(used) } : {}, estimated: true };
+    this.#estimate = () => this.#change("settle", document);
+    clearTimeout(this.#timer);
+    await this.#client.background.end(this.id, this.#estimate);
   }
 
   /** Ends the reservation, since its work did not run. Nothing is used. */
@@ -128,12 +142,12 @@ export class Reservation {
    */
   async end(): Promise<void> {
     clearTimeout(this.#timer);
-    if (this.#isLeft || this.isRepeated || this.#hasEnded) return;
+    if (this.#isLeft || this.isRepeated || this.#isFinal) return;
     this.#isLeft = true;
     const { background } = this.#client;
     // After an end without an outcome, the program has waited long enough.
     if (this.#ending) background.endLater(this.id, this.#ending);
-    else await background.end(this.id, () => this.#leave());
+    else if (!this.#estimate) await background.end(this.id, () => this.#leave());
   }
 
   /** Renews the reservation from now on. @internal */
@@ -156,7 +170,7 @@ export class Reservation {
 
   async #end(step: string, document: object): Promise<Receipt> {
     // If the outcome stays unknown, only the same end may be repeated.
-    const ending = (): Promise<Receipt> => this.#change(step, document);
+    const ending = (): Promise<Receipt> => (this.#estimate ? this.#replaceEstimate(document) : this.#change(step, document));
     this.#ending = ending;
     try {
       return await ending();
@@ -164,6 +178,14 @@ export class Reservation {
       if (!isUndecided(error) && this.#ending === ending) this.#ending = undefined;
       throw error;
     }
+  }
+
+  async #replaceEstimate(settlement: object): Promise<Receipt> {
+    // The estimate may not have reached the ledger yet.
+    if (!hasEnded(this.state)) await this.#estimate?.();
+    const receipt = await this.#change("correct", { ...settlement, estimated: undefined });
+    this.#isLeft = true;
+    return receipt;
   }
 
   async #change(step: string, document: object): Promise<Receipt> {
@@ -183,7 +205,7 @@ export class Reservation {
       setTimeout(() => {
         const self = weak.deref();
         if (self) void self.#renew();
-      }, Math.min(Math.max(ms, RENEW_MIN_MS), RENEW_MAX_MS)),
+      }, Math.min(Math.max(ms, RENEW_MIN_MS), TIMER_MAX_MS)),
     );
   }
 

@@ -6,10 +6,10 @@ const WAIT_MAX_MS = 600_000;
 /** Short, since a new leader learns of a place only from its next ask. */
 export const OUTAGE_PAUSE_MS = 250;
 
-/** The option `waitMs`. 0 if it is not set. */
-export function checkedWaitMs(waitMs: unknown = 0): number {
+/** An option such as `waitMs`. 0 if it is not set. */
+export function checkedWaitMs(waitMs: unknown = 0, name = "waitMs"): number {
   if (typeof waitMs === "number" && waitMs >= 0) return waitMs;
-  throw new Invalid(`waitMs is ${String(waitMs)}; it must be a number, 0 or more`, { reason: "INVALID" });
+  throw new Invalid(`${name} is ${String(waitMs)}; it must be a number, 0 or more`, { reason: "INVALID" });
 }
 
 /** The time and the place of a reserve that may wait in a limit's line, over all its asks. It begins when it is made. */

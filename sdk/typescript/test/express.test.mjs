@@ -224,19 +224,6 @@ test("float noise is not rounded up", async (t) => {
   assert.deepEqual(await settled(found), [{ used: { tokens: 3, micros: 4 } }]);
 });
 
-test("a request waits for its tenant's last settlement, but not for ever", { timeout: 30_000 }, async (t) => {
-  const events = new EventEmitter();
-  const stuck = once(events, "go on").then(() => undefined);
-  const found = await world(t, { options: { used: () => stuck } });
-  const beginMs = performance.now();
-  await (await fetch(found.address)).text();
-  await (await fetch(found.address)).text();
-  const tookMs = performance.now() - beginMs;
-  events.emit("go on");
-  assert.equal((await settled(found)).length, 2);
-  assert.ok(tookMs > 900, `${tookMs} ms`);
-});
-
 /** A world whose caller has hung up before the response. */
 async function abandon(t, options, beforeHangUp = () => {}) {
   const events = new EventEmitter();
@@ -265,15 +252,33 @@ test("a response that never ends is settled: at once, or with free after a minut
   assert.deepEqual(await settled(found), [HELD]);
 });
 
-test("a broken stream is free only if the server broke it", { timeout: 30_000 }, async (t) => {
-  const waived = { used: { requests: 1 } };
+test("a correction that gets no answer is repeated", { timeout: 120_000 }, async (t) => {
+  const events = new EventEmitter();
+  const answer = ({ step }) => (step === "correct" && events.emit("correction") ? lost : undefined);
+  const handler = (_req, res) => events.emit("handled", res);
+  const found = await world(t, { answer, handler, options: { handlerWaitMs: 0, used: (_req, res) => res.locals.usage } });
+  const request = get(found.address).on("error", () => {});
+  const [res] = await once(events, "handled");
+  request.destroy();
+  await once(res, "close");
+  assert.deepEqual(await settled(found), [HELD]);
+  res.locals.usage = { units: 200 };
+  res.end();
+  await once(events, "correction");
+  await found.client.close();
+  assert.deepEqual(found.requests.filter(({ step }) => step === "correct").map(({ body }) => body.used.tokens), [200, 200]);
+  assert.throws(() => budget(found.client, { handlerWaitMs: -1 }), /handlerWaitMs is -1/);
+});
+
+test("a broken stream costs the hold, whoever broke it", { timeout: 120_000 }, async (t) => {
   const cases = [
-    [({ next }) => next(new Error("the disk is full")), waived],
-    [({ res }) => res.destroy(new Error("the disk is full")), waived],
-    [({ request }) => request.destroy(), HELD],
-    [({ request }) => request.socket.resetAndDestroy(), HELD],
+    ({ next }) => next(new Error("the disk is full")),
+    ({ res }) => res.destroy(new Error("the disk is full")),
+    ({ res }) => res.setTimeout(1),
+    ({ request }) => request.destroy(),
+    ({ request }) => request.socket.resetAndDestroy(),
   ];
-  for (const [breakOff, settlement] of cases) {
+  for (const breakOff of cases) {
     const exchange = {};
     const handler = (_req, res, next) => Object.assign(exchange, { res, next }).res.write("word");
     const found = await world(t, { options: { free }, handler });
@@ -281,6 +286,6 @@ test("a broken stream is free only if the server broke it", { timeout: 30_000 },
     await once(exchange.request, "response");
     breakOff(exchange);
     await once(exchange.res, "close");
-    assert.deepEqual(await settled(found), [settlement], String(breakOff));
+    assert.deepEqual(await settled(found), [HELD], String(breakOff));
   }
 });

@@ -1,12 +1,13 @@
 // A service that sells credits: `units`, balances and tiers. Its cluster has the plan of `holdfast up --plan api`.
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { readFileSync } from "node:fs";
+import { get } from "node:http";
 import { join } from "node:path";
 import { test } from "node:test";
 import express from "express";
 import { Client } from "holdfast";
-import { budget } from "holdfast/express";
+import { budget, reservationOf } from "holdfast/express";
 import { cluster } from "./cluster.mjs";
 import { gateway, lost, patient } from "./gateway.mjs";
 import { repository } from "./install.mjs";
@@ -87,6 +88,54 @@ test("with the plan for an API", async (t) => {
     await assert.rejects(client.setTier(tenant, undefined), /Invalid: .*tier/);
     await client.setTier(tenant, null);
     assert.equal((await client.balance(tenant)).tier, "free");
+  });
+
+  await t.test("a response that breaks off costs what its handler states", async (t) => {
+    const events = new EventEmitter();
+    const paid = budget(client, {
+      tenant: (req) => req.query.tenant,
+      route: () => "http",
+      amounts: () => ({ units: 30 }),
+      used: (_req, res) => res.locals.usage,
+      free: (status) => status >= 400,
+      handlerWaitMs: 1,
+    });
+    const app = express().set("env", "test").use(paid, (...values) => events.emit("handled", ...values));
+    const server = app.listen(0, "127.0.0.1");
+    await once(server, "listening");
+    t.after(() => server.close());
+    const costs = {
+      "0 write throw": 0,
+      "0 write 5 write throw": 5,
+      "write throw": 30,
+      "leave end": 30,
+      "leave 200 end": 200,
+      "leave 5 end": 5,
+      "0 leave 200 end": 200,
+      "0 write leave 200 end": 200,
+      "leave settle 5 end": 70,
+      "leave release": 0,
+    };
+    for (const [script, cost] of Object.entries(costs)) {
+      const tenant = script.replaceAll(" ", "-");
+      const request = get(`http://127.0.0.1:${server.address().port}/?tenant=${tenant}`).on("error", () => {});
+      const [req, res, next] = await once(events, "handled");
+      const steps = {
+        write: () => res.write("page"),
+        throw: () => Promise.all([once(res, "close"), next(new Error("the disk is full"))]),
+        leave: () => Promise.all([once(res, "close"), request.destroy()]),
+        settle: () => reservationOf(req).settle({ units: 70 }),
+        release: () => reservationOf(req).release(),
+        end: () => res.end(),
+      };
+      for (const step of script.split(" ")) {
+        if (step in steps) await steps[step]();
+        else res.locals.usage = { units: Number(step) };
+        await client.close();
+      }
+      const { used, held } = await client.balance(tenant);
+      assert.deepEqual([used, held], [cost, 0], script);
+    }
   });
 
   await t.test("Express leaves errors free and keeps the limits", async (t) => {

@@ -106,8 +106,8 @@ class Reader:
 
         until(f"{customer} holds nothing", is_settled, PATIENCE_S)
 
-    def call(self, key: str, method: str, path: str) -> httpx.Response:
-        return self._http.request(method, self.service + path, headers={"x-api-key": key})
+    def call(self, key: str, method: str, path: str, service: str | None = None) -> httpx.Response:
+        return self._http.request(method, (service or self.service) + path, headers={"x-api-key": key})
 
     def close(self) -> None:
         self._http.close()
@@ -142,10 +142,6 @@ def test_the_guide_works_as_written(reader: Reader, framework: str, language: st
     reader.wait_for_settlements("beta")
     assert reader.call("beta-secret", "GET", "/billing").json()["remaining"] == 1000
 
-    with ThreadPoolExecutor(2) as workers:
-        statuses = set(workers.map(lambda _: reader.call("beta-secret", "POST", "/render?pages=1").status_code, range(30)))
-    assert statuses == {200}, "a customer can use both its slots without a pause"
-
     for heading in (f"In {language}", "After the upgrade", "Change the plan"):
         reader.follow(heading)
     assert len(reader.unread) == 2, "only the other language's sections are left"
@@ -158,3 +154,21 @@ def test_the_guide_works_as_written(reader: Reader, framework: str, language: st
 
     reader.run("kill $!")
     until("the service has ended", lambda: reader.run("kill -0 $! 2>/dev/null || echo ended") == "ended", PATIENCE_S)
+
+
+@pytest.mark.parametrize("framework", ["FastAPI", "Express"])
+def test_a_customer_uses_all_its_slots_at_two_processes(reader: Reader, framework: str) -> None:
+    section = reader.unread[f"With {framework}"]
+    for heading in ("Start Holdfast", "Create two keys", f"With {framework}"):
+        reader.follow(heading)
+    first = reader.service
+    reader.service = f"http://127.0.0.1:{free_port()}"
+    section = section.replace(str(httpx.URL(first).port), str(httpx.URL(reader.service).port))
+    reader.unread["Another process"] = re.sub(r"\$ .* install .*\n", "", section)
+    reader.follow("Another process")
+
+    def work(services: list[str]) -> list[int]:
+        return [reader.call("beta-secret", "POST", "/render?pages=1", service).status_code for service in services * 12]
+
+    with ThreadPoolExecutor(2) as workers:
+        assert list(workers.map(work, [[first, reader.service], [reader.service, first]])) == [[200] * 24] * 2

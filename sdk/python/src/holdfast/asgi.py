@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from contextlib import closing, suppress
 from typing import Any, TypeVar, Union
 
-from ._asgi_exchange import SETTLE_WAIT_S, Exchange, Settlement, wait_for_settlements
+from ._asgi_exchange import Exchange
 from ._asgi_inbox import Inbox
 from ._async_client import AsyncClient, AsyncReservation, Reserve
 from ._calls import cancel
@@ -64,8 +64,8 @@ class Limits:
     - `tenant` names who pays. A request without a tenant (None) is not counted.
     - `user`, `labels`, `route` and `amounts` say more about the request. By default there is no user and no label, the route is
       `http`, and the request counts as one.
-    - `free` says which responses cost only one request, unless the application states a usage: `lambda status: status >= 300`.
-      An exception before the response's end counts as 500.
+    - `free` says which responses cost only one request, unless the application states a usage: `lambda status: status >= 400`.
+      The status that was sent decides. An exception before the response counts as 500.
     - `open=True` lets requests pass uncounted while the limits cannot be checked. Otherwise they get 503.
     - `wait` is how many seconds a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it.
     - `client` is an `AsyncClient`. By default the middleware makes one from HOLDFAST_URL and HOLDFAST_API_KEY.
@@ -118,32 +118,26 @@ class Limits:
         if reservation is None:
             return
         scope.setdefault("state", {})["holdfast"] = reservation
-        if tenant is None or isinstance(reservation, Uncounted):
+        if isinstance(reservation, Uncounted):
             await self._app(scope, inbox.receive, send)
             return
-        with closing(Settlement(tenant)) as settlement:
-            async with reservation:
-                exchange = Exchange(inbox.receive, _adding(reservation.headers, send), settlement)
-                try:
-                    await self._app(scope, exchange.receive, exchange.send)
-                except asyncio.CancelledError:
-                    # Some servers cancel the application when its caller leaves.
-                    exchange.note_disconnect()
-                    raise
-                except Exception:
-                    exchange.note_exception()
-                    raise
-                finally:
-                    settlement.expect_within(SETTLE_WAIT_S)
-                    if self._free is not None and exchange.status is not None and self._free(exchange.status):
-                        reservation._waive_hold()
+        async with reservation:
+            exchange = Exchange(inbox.receive, _adding(reservation.headers, send))
+            try:
+                await self._app(scope, exchange.receive, exchange.send)
+            except asyncio.CancelledError:
+                # Some servers cancel the application when its caller leaves.
+                exchange.note_disconnect()
+                raise
+            finally:
+                if self._free is not None and exchange.status is not None and self._free(exchange.status):
+                    reservation._waive_hold()
 
     async def _reserve(self, tenant: str, scope: Scope, inbox: Inbox) -> AsyncReservation | Uncounted | None:
         """None if the caller has left during a wait."""
         user, route = await _value(self._user(scope)), await _value(self._route(scope))
         labels = await _value(self._labels(scope))
         amounts: dict[str, Any] = {**await _value(self._amounts(scope))}
-        await wait_for_settlements(tenant)
         try:
             reserve = self._client.reserve(
                 tenant, route, user=user, labels=labels, quota=True, wait=self._wait, **amounts

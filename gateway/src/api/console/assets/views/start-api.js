@@ -20,11 +20,13 @@ import { unitName, unitTitle, withUnit } from "../text/units.js";
 const MIDDLEWARE = {
   FastAPI: `from holdfast.asgi import Limits
 
+app.router.redirect_slashes = False  # such a redirect would be charged
 app.add_middleware(
     Limits,
     tenant=customer_of,  # your function: the customer of an ASGI scope, or None for an unpaid route
     amounts=lambda scope: {"units": 30},
-    free=lambda status: status >= 300,
+    free=lambda status: status >= 400,
+    wait=5,  # seconds, for a free slot
 )`,
   Express: `import { Client } from "holdfast";
 import { budget } from "holdfast/express";
@@ -33,7 +35,8 @@ const paid = budget(new Client(), {
   tenant: (req) => req.customer, // from your own authentication
   route: () => "http",
   amounts: () => ({ units: 30 }),
-  free: (status) => status >= 300,
+  free: (status) => status >= 400,
+  waitMs: 5_000, // for a free slot
 });
 app.post("/render", paid, render); // on each paid route`,
 };
