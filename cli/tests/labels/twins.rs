@@ -103,6 +103,9 @@ fn a_value_of_a_label_is_compared_with_the_values_that_share_its_budgets() {
     let warnings = company.run("key create two --tenant lab --with project=Apollo").stderr;
     has(&warnings, "the new project value \"Apollo\" differs from \"apollo\"");
 
+    company.run("tenant label eng-web department=researchdepartment2027");
+    company.fails("limit set department-total 5 USD --label department=ResearchDepartment2027", 2, "differs");
+
     company.spend("lab --label run=night", 1);
     company.run("limit set run-cap 1 USD --tenant eng-web --label run=Night");
     company.run("limit set run-cap 1 USD --tenant lab --label run=APOLLO");

@@ -57,6 +57,7 @@ pub(crate) use services::gateways::Gateways;
 pub(crate) use services::health::HealthPublisher;
 pub(crate) use services::record::Readers;
 pub(crate) use services::tunnel::Tunnels;
+pub(crate) use twins::TwinScans;
 
 /// The handle by which the services call the node. The node runs on its own runtime.
 pub(crate) type Node = crate::on_tokio::TokioNode;
@@ -86,8 +87,7 @@ pub(crate) struct Context {
     /// Gateways that follow events.
     pub(crate) gateways: Arc<Gateways>,
     pub(crate) tunnels: Tunnels,
-    /// Held while a search for twins reads one part of a table.
-    pub(crate) twin_turn: tokio::sync::Mutex<()>,
+    pub(crate) twin_scans: TwinScans,
     /// Counts and problems of deliveries to webhooks.
     pub(crate) deliveries: Arc<Deliveries>,
     pub(crate) signer: Signer,

@@ -360,6 +360,9 @@ pub(crate) const AMOUNTS_PER_LOOK: usize = 8_192;
 pub(crate) const TWIN_ROWS_PER_LOOK: usize = 1_024;
 pub(crate) const TWIN_LOOKS_MAX: usize = 1_024;
 
+/// Most acts that share one search for twins.
+pub(crate) const TWIN_ACTS_PER_SCAN: usize = 256;
+
 /// Most subjects in one search for twins: more than a file of keys can have.
 pub(crate) const TWIN_SUBJECTS_MAX: usize = 1_024;
 

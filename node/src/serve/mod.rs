@@ -179,7 +179,7 @@ impl Running {
             shares,
             gateways: Arc::default(),
             tunnels: crate::api::Tunnels::default(),
-            twin_turn: tokio::sync::Mutex::default(),
+            twin_scans: crate::api::TwinScans::default(),
             deliveries: Arc::default(),
             signer: Signer::new(shard_key_path(config)),
             backups: Backups::new(node.inner.shared.disk.wrap(data.disk()), config.storage.free_bytes_min),

@@ -50,8 +50,8 @@ pub(super) struct Names<'a> {
     pub(super) labels: Option<&'a Labels>,
     /// More labels. A lineage could give its own as [`Labels`] only by a copy.
     pub(super) labels_of: Option<&'a LineageId>,
-    /// Leaves out the values of labels that look like a program's ids.
-    pub(super) skips_generated_ids: bool,
+    /// The labels whose values are left out.
+    pub(super) skipped_labels: &'a [&'a str],
 }
 
 impl<'a> Names<'a> {
@@ -82,7 +82,7 @@ impl<'a> Names<'a> {
             limit: Some(lineage.limit.as_str()),
             labels: None,
             labels_of: Some(lineage),
-            skips_generated_ids: false,
+            skipped_labels: &[],
         }
     }
 
@@ -100,16 +100,17 @@ impl<'a> Names<'a> {
         let labels = self.labels.into_iter().flat_map(Labels::iter);
         let values = labels
             .chain(self.labels_of.into_iter().flat_map(LineageId::each_label))
-            .filter(move |(label, text)| {
-                *label != KEY && !(self.skips_generated_ids && is_generated_id(text))
-            })
+            .filter(move |(label, _)| *label != KEY && !self.skipped_labels.contains(label))
             .map(|(label, text)| Name { kind: NameKind::LabelValue, text, label });
         names.chain(values)
     }
 }
 
 /// A name of the act, with what was found about it.
+#[derive(Clone)]
 struct Candidate {
+    /// The position of its act among the merged ones.
+    act: usize,
     /// The position of its subject in the request.
     subject: u32,
     kind: NameKind,
@@ -117,7 +118,6 @@ struct Candidate {
     label: String,
     /// For a user or a label's value: the tenant whose names it is compared with. `None`: all tenants.
     tenant: Option<String>,
-    is_known: bool,
     other_spelling: Option<String>,
 }
 
@@ -166,9 +166,11 @@ impl Candidate {
 }
 
 /// The state of a search for twins. A known name costs one lookup, however many names the act has.
+#[derive(Clone)]
 pub(super) struct Comparison {
+    acts: usize,
     spelling: Spelling,
-    /// By the result of [`fold`].
+    /// The names that are not known yet, by the result of [`fold`].
     candidates: HashMap<String, Vec<Candidate>>,
     /// A bit for each ASCII character with which a key of `candidates` ends.
     endings: u128,
@@ -181,6 +183,7 @@ pub(super) struct Comparison {
 impl Comparison {
     pub(super) fn new(subjects: &[Names<'_>], spelling: Spelling) -> Self {
         let mut comparison = Comparison {
+            acts: 1,
             spelling,
             candidates: HashMap::new(),
             endings: 0,
@@ -213,15 +216,30 @@ impl Comparison {
         let tenant =
             tenant.filter(|_| matches!(kind, NameKind::User | NameKind::LabelValue)).map(str::to_owned);
         group.push(Candidate {
+            act: 0,
             subject,
             kind,
             name: text.to_owned(),
             label: label.to_owned(),
             tenant,
-            is_known: false,
             other_spelling,
         });
         self.unknown[kind as usize] += 1;
+    }
+
+    /// Appends the acts of `other`. The names of different acts are not compared with each other.
+    pub(super) fn merge(mut self, other: Comparison) -> Comparison {
+        for (folded, group) in other.candidates {
+            for candidate in &group {
+                self.unknown[candidate.kind as usize] += 1;
+            }
+            let moved =
+                group.into_iter().map(|candidate| Candidate { act: self.acts + candidate.act, ..candidate });
+            self.candidates.entry(folded).or_default().extend(moved);
+        }
+        self.acts += other.acts;
+        self.endings |= other.endings;
+        self
     }
 
     pub(super) fn knows_all(&self) -> bool {
@@ -255,40 +273,42 @@ impl Comparison {
             if !is_visible() {
                 return;
             }
-            for candidate in group {
-                if candidate.is_known || !candidate.is_comparable(name, row.tenant) {
-                    continue;
+            group.retain_mut(|candidate| {
+                if !candidate.is_comparable(name, row.tenant) {
+                    return true;
                 }
-                if candidate.is_same(text, self.spelling) {
-                    candidate.is_known = true;
+                let is_known = candidate.is_same(text, self.spelling);
+                if is_known {
                     self.unknown[kind as usize] -= 1;
                 } else if may_be_shown && candidate.other_spelling.is_none() {
                     candidate.other_spelling = Some(text.to_owned());
                 }
-            }
+                !is_known
+            });
         }
     }
 
-    /// Sorted by subject and kind.
-    pub(super) fn into_twins(self) -> Vec<v1::Twin> {
-        let mut unknown: Vec<Candidate> =
-            self.candidates.into_values().flatten().filter(|candidate| !candidate.is_known).collect();
+    /// The twins of each act, sorted by subject and kind.
+    pub(super) fn into_twins(self) -> Vec<Vec<v1::Twin>> {
+        let mut unknown: Vec<Candidate> = self.candidates.into_values().flatten().collect();
         unknown.sort_by_key(|candidate| (candidate.subject, candidate.kind));
-        unknown
-            .iter()
-            .filter_map(|candidate| {
-                candidate.other_spelling.as_deref().map(|other| candidate.describe(other))
-            })
-            .collect()
+        let mut twins = vec![Vec::new(); self.acts];
+        for candidate in &unknown {
+            twins[candidate.act]
+                .extend(candidate.other_spelling.as_deref().map(|other| candidate.describe(other)));
+        }
+        twins
     }
 }
 
-/// Whether a text is long, and has digits but no blank character, as a UUID or a ULID.
-fn is_generated_id(text: &str) -> bool {
+/// Whether a text is long, has no blank character, and has a long word with a digit, as a UUID or a ULID has.
+pub(super) fn is_generated_id(text: &str) -> bool {
     const BYTES_MIN: usize = 20;
+    const WORD_BYTES_MIN: usize = 12;
+    let mut words = text.split(|character: char| !character.is_ascii_alphanumeric());
     text.len() >= BYTES_MIN
         && text.bytes().all(|byte| byte.is_ascii_graphic())
-        && text.bytes().any(|byte| byte.is_ascii_digit())
+        && words.any(|word| word.len() >= WORD_BYTES_MIN && word.bytes().any(|byte| byte.is_ascii_digit()))
 }
 
 /// The bit of the last character, if it is visible ASCII. [`fold`] keeps such a character at the end, so most names of
@@ -324,6 +344,9 @@ fn is_blank(character: char) -> bool {
 pub(in crate::api) fn fold(name: &str) -> Cow<'_, str> {
     if name.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase()) {
         return Cow::Borrowed(name);
+    }
+    if name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Cow::Owned(name.to_ascii_lowercase());
     }
     Cow::Owned(
         name.chars().filter(|character| !is_blank(*character)).flat_map(char::to_lowercase).nfc().collect(),
@@ -373,18 +396,17 @@ mod tests {
             for row in &known {
                 comparison.compare(*row, || true);
             }
-            assert_eq!(comparison.into_twins().len(), usize::from(is_twin), "{name:?} and {known:?}");
+            assert_eq!(comparison.into_twins()[0].len(), usize::from(is_twin), "{name:?} and {known:?}");
         }
     }
 
     #[test]
-    fn a_generated_id_needs_no_search() {
-        for (run, needs_search) in
-            [("01MB507G97H5H3JGBQNNGTCD9V", false), ("01MB507G97H5H 3JGBQNNGTCD9V", true), ("r1", true)]
-        {
-            let labels = Labels::new([("run", run)]).ok();
-            let names = Names { labels: labels.as_ref(), skips_generated_ids: true, ..Names::default() };
-            assert_eq!(!Comparison::new(&[names], Spelling::AsGiven).knows_all(), needs_search, "{run}");
+    fn a_long_name_with_a_year_is_no_generated_id() {
+        for id in ["01MB507G97H5H3JGBQNNGTCD9V", "run-3f2b8c1e-5a77-4c1d-9e0b-6d2f41a9c7e3"] {
+            assert!(is_generated_id(id), "{id}");
+        }
+        for name in ["Research-Department-2027", "01MB507G97H5H 3JGBQNNGTCD9V", "r1"] {
+            assert!(!is_generated_id(name), "{name}");
         }
     }
 
@@ -394,7 +416,7 @@ mod tests {
         comparison.compare(user("Web", "x"), || false);
         comparison.compare(user("WEB", "x"), || true);
         comparison.compare(user("web", "bo"), || false);
-        let twins = comparison.into_twins();
+        let twins = comparison.into_twins().remove(0);
         assert_eq!(twins.len(), 1);
         assert!(twins[0].refusal.contains("\"WEB\""), "{twins:?}");
     }

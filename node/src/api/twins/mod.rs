@@ -7,18 +7,21 @@
 //! Only names in the caller's reach count as known, so an answer tells nothing about other tenants.
 
 mod comparison;
+mod scans;
 mod tables;
 
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{CredentialId, UserId};
 use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::plan::LabelSource;
 use holdfast_ledger::{Adjust, Adjustment, Book, Command};
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tokio::time::Instant;
 
-use self::comparison::{Comparison, Names};
+use self::comparison::{Comparison, Names, is_generated_id};
 pub(super) use self::comparison::{fold, quote_visibly};
+pub(crate) use self::scans::TwinScans;
 use super::Context;
 use super::access::{self, Permissions, REPORTS};
 use crate::limits::{TWIN_LOOKS_MAX, TWIN_SUBJECTS_MAX};
@@ -31,13 +34,15 @@ impl Context {
     pub(super) async fn refuse_twins_in(&self, command: &Command, at: Instant) -> Result<(), Failure> {
         let labels = &command.labels().named;
         let adjusted;
+        let generated;
         let names = match command.plain() {
             Command::Freeze(freeze) => self.omit_priced_model(Names::from_freeze(&freeze.scope, labels)),
             Command::Unfreeze(lift) => self.omit_priced_model(Names::from_freeze(&lift.scope, labels)),
-            // A program may set a budget for each new run. A search for each new id would read the whole book.
-            Command::SetAmount(set) => {
-                Names { skips_generated_ids: set.amount.is_some(), ..Names::from_lineage(&set.subject) }
+            Command::SetAmount(set) if set.amount.is_some() => {
+                generated = self.list_generated_labels(&set.subject);
+                Names { skipped_labels: &generated, ..Names::from_lineage(&set.subject) }
             }
+            Command::SetAmount(unset) => Names::from_lineage(&unset.subject),
             Command::Adjust(adjust) if !is_reported_usage(adjust) => {
                 adjusted = LineageId::new(&adjust.lineage, labels);
                 Names::from_lineage(&adjusted)
@@ -55,6 +60,20 @@ impl Context {
             Command::SetAmount(set) if set.amount.is_none() => Ok(()),
             _ => self.find_misplaced_key(names).map_or(Ok(()), Err),
         }
+    }
+
+    /// The callers' labels whose value is a generated id. A program may set a budget for each new run, and a search for
+    /// each new id would keep the node scanning.
+    fn list_generated_labels<'a>(&self, subject: &'a LineageId) -> Vec<&'a str> {
+        self.replica().read(|book| {
+            let is_open = |name: &str| {
+                let label = book.plan().and_then(|published| published.plan.labels.get(name));
+                label.is_some_and(|label| label.source == LabelSource::Caller && label.values.is_empty())
+            };
+            let generated =
+                subject.each_label().filter(|(name, value)| is_open(name) && is_generated_id(value));
+            generated.map(|(name, _)| name).collect()
+        })
     }
 
     /// The refusal of an act that names a key together with another tenant than its own.
@@ -122,8 +141,15 @@ impl Context {
         comparison.is_freeze = is_freeze;
         self.read_with_permissions(|permissions, book| {
             tables::look_up(&mut comparison, permissions, book, subjects);
-            tables::read_plan(&mut comparison, permissions, book);
         });
+        if comparison.knows_all() {
+            return Vec::new();
+        }
+        self.twin_scans.find_twins(access::caller(), comparison, |merged| self.scan_tables(merged)).await
+    }
+
+    async fn scan_tables(&self, mut comparison: Comparison) -> Comparison {
+        self.read_with_permissions(|permissions, book| tables::read_plan(&mut comparison, permissions, book));
         self.scan_for_twins(&mut comparison, tables::read_keys).await;
         self.scan_for_twins(&mut comparison, tables::read_records).await;
         self.scan_for_twins(&mut comparison, tables::read_labels).await;
@@ -132,20 +158,17 @@ impl Context {
         self.scan_for_twins(&mut comparison, tables::read_people).await;
         self.scan_for_twins(&mut comparison, tables::read_amounts).await;
         self.scan_for_twins(&mut comparison, tables::read_balances).await;
-        comparison.into_twins()
+        comparison
     }
 
     /// Reads a table until all names are known.
-    ///
-    /// Acts take turns, so the thread serves its connections after each part, however many acts come at once. A freeze
-    /// must not wait, and takes no turn.
     async fn scan_for_twins<P: Send>(&self, comparison: &mut Comparison, read: ReadPart<P>) {
         let mut position = None;
         for _ in 0..TWIN_LOOKS_MAX {
             if comparison.knows_all() {
                 return;
             }
-            let _turn = if comparison.is_freeze { None } else { Some(self.twin_turn.lock().await) };
+            let _turn = self.twin_scans.part_turn.lock().await;
             position = self.read_with_permissions(|permissions, book| {
                 read(comparison, permissions, book, position.take())
             });
