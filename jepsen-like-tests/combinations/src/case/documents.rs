@@ -45,6 +45,14 @@ impl Setup {
         for (key, names) in &self.allowed {
             lines.push(format!("  {key}: {}", json!({"match": {"labels": {"key": key}}, "models": names})));
         }
+        if self.has_unit_name {
+            for line in &mut lines {
+                *line = line
+                    .replace(r#""unit":"tokens""#, r#""unit":"credits""#)
+                    .replace(r#""tokens":"#, r#""credits":"#);
+            }
+            lines.push("unit_name: credits\nrefusal_advice: buy more".to_owned());
+        }
         lines.join("\n") + "\n"
     }
 

@@ -30,6 +30,7 @@ pub enum Feature {
     FinalPrices,
     OutputMax,
     Counts,
+    UnitName,
     // The configuration.
     Upstreams,
     Weights,

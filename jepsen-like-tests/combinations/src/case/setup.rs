@@ -18,6 +18,9 @@ pub struct Setup {
     /// False in a history from before rules version 15, in which rates and quotas held the same tokens as budgets.
     #[serde(default)]
     pub has_likely_amounts: bool,
+    /// Whether the plan calls tokens credits.
+    #[serde(default)]
+    pub has_unit_name: bool,
     /// The entries of the plain names.
     pub prices: BTreeMap<Model, Price>,
     /// The entries of other spellings.

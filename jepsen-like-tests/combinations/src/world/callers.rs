@@ -74,7 +74,7 @@ impl World {
         // The warning has the decision for plain tokens, if that differs.
         let holds_plain = request.entry == Entry::Background || request.entry.is_program();
         let warning = explanation["warning"].as_str().filter(|_| holds_plain).unwrap_or_default();
-        if let Some((_, outcome)) = warning.split_once("tokens on the rates, and would be ") {
+        if let Some((_, outcome)) = warning.split_once(" on the rates, and would be ") {
             return Some(outcome == "admitted");
         }
         // A dry run shows what the limits would decide, and refuses nothing.

@@ -18,7 +18,11 @@ use super::setup::Setup;
 impl Case {
     pub fn generate(seed: u64, features: BTreeSet<Feature>) -> Case {
         let sources = Sources { seed, features: &features };
-        let mut setup = Setup { has_likely_amounts: true, ..Setup::default() };
+        let mut setup = Setup {
+            has_likely_amounts: true,
+            has_unit_name: sources.has(Feature::UnitName),
+            ..Setup::default()
+        };
         config::add_config(&sources, &mut setup);
         plan::add_plan(&sources, &mut setup);
         let requests = requests::make_requests(&sources);
