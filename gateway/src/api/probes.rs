@@ -99,6 +99,7 @@ pub(super) async fn metrics(State(api): State<Arc<JsonApi>>) -> Response {
 /// Updates the metrics of upstreams, and of the credentials with which the gateway signs in there. A missing cloud credential
 /// shows as expired at time 0.
 fn measure_upstreams(api: &JsonApi) {
+    api.metrics.upstreams.set(i64::try_from(api.upstreams.borrow().iter().count()).unwrap_or(i64::MAX));
     for upstream in api.upstreams.borrow().iter() {
         let labels = UpstreamLabel { upstream: upstream.label().unwrap_or("default").to_owned() };
         let is_refused = upstream.health().is_credential_refused();

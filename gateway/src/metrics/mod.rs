@@ -64,6 +64,8 @@ pub(crate) struct Metrics {
     pub(crate) credential_refused: Family<UpstreamLabel, Gauge>,
     /// Set when the page is read.
     pub(crate) upstream_failing: Family<UpstreamLabel, Gauge>,
+    /// Set when the page is read.
+    pub(crate) upstreams: Gauge,
     /// Which gateway and which program this is.
     pub(crate) build_info: Family<Build, Gauge>,
     /// Bytes of the process that are in memory. Set when the page is read.
@@ -161,6 +163,7 @@ impl Metrics {
             identity_failures: Family::default(),
             credential_refused: Family::default(),
             upstream_failing: Family::default(),
+            upstreams: Gauge::default(),
             build_info: Family::default(),
             resident_bytes: Gauge::default(),
             unpriced: UnpricedUsage::default(),
@@ -212,6 +215,7 @@ impl Metrics {
         let refused =
             "1 if an upstream has refused the gateway's credential or account, and has not answered since";
         r.register("upstream_credential_refused", refused, self.credential_refused.clone());
+        r.register("upstreams", "Upstreams in the configuration", self.upstreams.clone());
         let failing = "Whether the last attempts at an upstream have all failed";
         r.register("upstream_failing", failing, self.upstream_failing.clone());
         let expiry = "When the credential of an upstream's identity ends; 0 without a valid one";

@@ -38,6 +38,7 @@ pub async fn warn_of_tier(client: &Client, plan: &Plan, tenant: &str, record: &T
             tenant: Some(tenant.to_owned()),
             ..Default::default()
         };
+        // The amount of the whole tenant sorts first, so one page is enough.
         let amounts = client.amounts_page(&subject, "").await.unwrap_or_default().amounts;
         let tenant = argument(tenant);
         let command = if amounts.iter().any(|amount| amount.subject.as_ref() == Some(&subject)) {

@@ -73,6 +73,12 @@ pub fn with_lookalikes(document: &str, problems: Vec<PlanError>) -> Vec<PlanErro
     all
 }
 
+/// Whether a plan limits something else than models: it names its own unit, and has no prices.
+#[doc(hidden)]
+pub fn is_for_ordinary_api(plan: &Plan, extension: &PlanExtension) -> bool {
+    extension.wording.unit_name.is_some() && plan.prices.is_none()
+}
+
 /// A valid plan with the lines of its document.
 #[derive(Debug)]
 pub struct Review {
@@ -190,8 +196,7 @@ impl Review {
     }
 
     fn check_batch_blocking(&self, limit: &Limit) -> Option<PlanError> {
-        // Such a plan is for an ordinary API.
-        if self.extension.wording.unit_name.is_some() && self.plan.prices.is_none() {
+        if is_for_ordinary_api(&self.plan, &self.extension) {
             return None;
         }
         let counts = |route| {

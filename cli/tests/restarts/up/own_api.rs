@@ -33,6 +33,8 @@ fn a_forgotten_key_is_named_and_a_used_installation_keeps_its_plan() {
     assert!(home.log().contains("no provider is set"), "{}", home.log());
     let chat = home.post("/v1/chat/completions", &home.key(), &json!({"model": "gpt-4o", "messages": []}));
     assert!(chat.status == 404 && chat.body.contains("has no provider"), "{}", chat.body);
+    let doctor = home.table("doctor");
+    assert!(doctor.contains("no gateway has a provider"), "{doctor}");
     drop(up);
     let _up = home.start_without_provider(&["--plan=api"]);
     assert!(home.log().contains("--plan is ignored"), "{}", home.log());

@@ -48,7 +48,7 @@ documents! {
         now: Instant = Instant(quota.at_ms),
         currency: Option<String> = currency.map(Into::into),
         /// False for an ordinary API: the plan has no prices, and it names its own unit or the gateway has no provider
-        has_models: bool = plan.is_some_and(|plan| plan.prices.is_some()) || (unit_name.is_none() && has_provider(call)),
+        has_models: bool = has_models(call, plan),
         has_provider: bool = has_provider(call),
         /// The plan's name for tokens, such as `credits`
         unit_name: Option<String> = unit_name,
@@ -146,6 +146,14 @@ pub(super) async fn get(call: &Call) -> Answer<Me> {
     };
     let in_force = in_force.as_ref().map(|(generation, plan)| (*generation, plan));
     Ok(Me::of(call, &quota, in_force, standing))
+}
+
+fn has_models(call: &Call, plan: Option<&Arc<Plan>>) -> bool {
+    match plan {
+        Some(plan) if crate::review::is_for_ordinary_api(plan, call.policy_for(plan).extension()) => false,
+        Some(plan) if plan.prices.is_some() => true,
+        _ => has_provider(call),
+    }
 }
 
 fn has_provider(call: &Call) -> bool {

@@ -29,6 +29,8 @@ const OF_KEYS: &str = "Check the upstream's `api_key_env`, `api_key_file` or `id
 #[derive(Default)]
 pub struct FullBalances {
     at_ms: u64,
+    /// Whether their plan has prices of models.
+    has_prices: bool,
     /// Each with whether it is a provider's quota.
     balances: Vec<(v1::QuotaLine, bool)>,
     /// The open reservations that hold slots. Read only if a limit on slots is full.
@@ -48,7 +50,8 @@ async fn read(client: &Client) -> Result<FullBalances, CallError> {
         extension.limits.iter().any(|(id, limit)| id.as_str() == line.limit_id && !limit.upstreams.is_empty())
     };
     let quota = client.quota_global().await?;
-    let mut full = FullBalances { at_ms: quota.at_ms, ..FullBalances::default() };
+    let mut full =
+        FullBalances { at_ms: quota.at_ms, has_prices: plan.prices.is_some(), ..FullBalances::default() };
     // A balance with labels is that of a group.
     for line in quota.lines.into_iter().filter(|line| line.remaining == Some(0) && line.labels.is_empty()) {
         let is_quota = is_quota(&line);
@@ -72,6 +75,9 @@ pub fn check(observed: &Observations, findings: &mut Findings) {
         Ok(full) => full,
         Err(failure) => return findings.add(Unchecked, &failure.problem, "See the check `quorum`."),
     };
+    if full.has_prices {
+        check_for_provider(observed, findings);
+    }
     for (line, is_quota) in &full.balances {
         let kind = if *is_quota { "provider's quota" } else { "global limit" };
         let title = format!("The {kind} {}", one_line(&name_balance(line)));
@@ -81,6 +87,19 @@ pub fn check(observed: &Observations, findings: &mut Findings) {
             // A spent budget of the company may be intended.
             check_debt(line, full.at_ms, if *is_quota { Problem } else { Warning }, &title, findings);
         }
+    }
+}
+
+fn check_for_provider(observed: &Observations, findings: &mut Findings) {
+    let mut counts =
+        observed.gateways.iter().map(|gateway| gateway.page()?.value("holdfast_gateway_upstreams"));
+    if !observed.gateways.is_empty() && counts.all(|count| count.is_some_and(|count| count <= 0.0)) {
+        let text = "The plan has prices, but no gateway has a provider, so chats get 404.";
+        findings.add(
+            Warning,
+            text,
+            "Add one (docs/guides/upstreams.md), unless only your own programs call models.",
+        );
     }
 }
 

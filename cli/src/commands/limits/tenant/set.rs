@@ -112,11 +112,12 @@ async fn change(settings: &Settings, client: &Client, args: &Args) -> Outcome {
         Err(_) => Vec::new(),
     };
     if before.tier != record.tier
-        && limits.is_empty()
         && let Ok(plan) = calls::read_active_plan(client).await
     {
+        let mut kept = record.clone();
+        kept.overrides.retain(|limit, _| !named_limits.contains(limit));
         warnings.extend(
-            holdfast_gateway::review::effects::warn_of_tier(client, &plan, &args.tenant, &record).await,
+            holdfast_gateway::review::effects::warn_of_tier(client, &plan, &args.tenant, &kept).await,
         );
     }
     warnings::show(settings, document, &warnings, || {

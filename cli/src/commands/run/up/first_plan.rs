@@ -25,7 +25,7 @@ pub async fn publish(client: &Client, chosen: Option<PlanKind>) -> Result<PlanKi
     if !list.plans.is_empty() {
         let document = client.plan(None).await?.document;
         let is_for_api = ParsedPlan::parse(&document).is_ok_and(|parsed| {
-            parsed.extension().wording.unit_name.is_some() && parsed.plan().prices.is_none()
+            holdfast_gateway::review::is_for_ordinary_api(parsed.plan(), parsed.extension())
         });
         let active = if is_for_api { PlanKind::Api } else { PlanKind::Llm };
         if chosen.is_none_or(|chosen| chosen == active) {

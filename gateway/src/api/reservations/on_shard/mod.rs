@@ -168,13 +168,8 @@ impl Call {
             return Some(entry);
         }
         let permit = self.api.on_shards.ceiling.take(Some(&request.tenant), 1).ok()?;
-        let entry = Arc::new(tokio::sync::Mutex::new(ShardReservation::new(
-            reserve,
-            run,
-            policy.plan(),
-            route,
-            now_ms,
-        )));
+        let entry =
+            Arc::new(tokio::sync::Mutex::new(ShardReservation::new(reserve, run, policy, route, now_ms)));
         book.by_id.insert(*id, (Arc::clone(&entry), permit));
         if let Some(key) = key {
             book.by_key.insert((request.tenant.clone(), key.clone()), *id);

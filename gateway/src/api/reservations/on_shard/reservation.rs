@@ -5,7 +5,7 @@ use axum::Json;
 use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use holdfast_client::admission::engine::policy::NamedRequest;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::reports::{Origin, Reports};
 use holdfast_client::admission::engine::shards::{ShardRun, ShardStartError};
 use holdfast_client::core::OperationEnd;
@@ -18,7 +18,7 @@ use holdfast_client::{
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::answer::Refusal;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId, ShardId};
-use holdfast_proto::ledger::plan::{Plan, Route};
+use holdfast_proto::ledger::plan::{Route, Wording};
 use holdfast_proto::ledger::record::Subject;
 use holdfast_proto::words::Word;
 
@@ -37,6 +37,7 @@ pub(crate) struct ShardReservation {
     subject: Subject,
     shard: ShardId,
     tier: Tier,
+    wording: Wording,
     /// How long the operation may run before it is renewed or settled, ms.
     usage_ms: u64,
     /// The longest time that the operation may run, ms. With this bound, the shard is closed before the ledger stops waiting for
@@ -64,7 +65,7 @@ impl ShardReservation {
     pub(super) fn new(
         reserve: &ReserveRequest,
         run: ShardRun,
-        plan: &Plan,
+        policy: &Policy,
         route: &Route,
         now_ms: u64,
     ) -> ShardReservation {
@@ -76,7 +77,8 @@ impl ShardReservation {
             id: *id,
             request: request.clone(),
             labels: labels.clone(),
-            counted: plan.accept_labels(labels).unwrap_or_default(),
+            wording: policy.extension().wording.clone(),
+            counted: policy.plan().accept_labels(labels).unwrap_or_default(),
             key: key.clone(),
             subject: Subject { tenant, user, route: route.name.clone() },
             shard: run.shard(),
@@ -209,8 +211,8 @@ impl ShardReservation {
         now_ms: u64,
     ) -> Result<Option<Amounts>, CallError> {
         let state = self.state;
-        let used =
-            used_amounts(&self.request.amounts_asked(), &reported, estimated).map_err(convert_run_refusal)?;
+        let used = used_amounts(&self.request.amounts_asked(), &reported, estimated)
+            .map_err(|refusal| convert_run_refusal(refusal, &self.wording))?;
         if state == State::Settled {
             let is_same = self.actual == Some(used) && self.estimated == estimated;
             return if is_same { Ok(None) } else { Err(convert_refusal(Refusal::Conflict { state })) };
@@ -333,10 +335,10 @@ fn convert_refusal(refusal: Refusal) -> CallError {
     CallError::Rejected(Failure::from(&refusal))
 }
 
-fn convert_run_refusal(refusal: RunRefusal) -> CallError {
+fn convert_run_refusal(refusal: RunRefusal, wording: &Wording) -> CallError {
     let problem = match refusal {
         RunRefusal::NotHeld(unit) => format!("{unit} was not reserved"),
         other => other.to_string(),
     };
-    FieldError::new("actual", problem).into()
+    FieldError::new("actual", wording.rename_in(&problem)).into()
 }
