@@ -49,12 +49,14 @@ def discovery():
 
 class Cluster(http.server.ThreadingHTTPServer):
     """New pods become ready only with `settle`. `serving_min` is the lowest number of ready gateways behind their service.
-    `stopped` lists the ready nodes that were stopped while another was down. `jobs` has all jobs that were created, by name."""
+    `stopped` lists the ready nodes that were stopped while another was down. `jobs` has all jobs that were created, by name.
+    No object can have the name in `refused`."""
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.objects, self.serving_min, self.stopped = {}, 0, []
         self.jobs = {}
+        self.refused = None
         self.lock = threading.Lock()
         self.kubeconfig = json.dumps({
             "clusters": [{"name": "test", "cluster": {"server": f"http://127.0.0.1:{self.server_port}"}}],
@@ -119,6 +121,8 @@ class Cluster(http.server.ThreadingHTTPServer):
 
     def apply(self, key, new):
         """Stores an object, unless it changes a fixed field. An update of pods stops as many as it may, and waits."""
+        if key[1] == self.refused:
+            return False
         kind, old = key[0], self.objects.get(key)
         new["status"] = dict(old["status"]) if old else {}
         if kind == "Job":

@@ -1,6 +1,7 @@
 """Checks the Helm chart against the schemas of Kubernetes, and runs one installation with processes in place of pods.
 The procedures of docs/operate/kubernetes.md run on a real cluster, in scripts/platforms."""
 
+import contextlib
 import functools
 import http.client
 import json
@@ -20,6 +21,7 @@ from place import answers, scratch, wait_for
 from pods import ADDRESSES, CHART, PROGRAM, Release, merged, render, section
 from test_image import unpack, variables
 
+ACCEPTED_PLAN = ("ConfigMap", "holdfast-accepted-plan")
 EARLIEST = "1.25"
 GATEWAY = "holdfast-gateway-0"
 STAND_IN = "http://127.0.0.1:9000"
@@ -47,6 +49,7 @@ def run(made):
     check_identities()
     check_notes()
     check_plan_hook()
+    check_rollback_hook()
     test_upgrade.run()
     with scratch() as place:
         try:
@@ -256,22 +259,46 @@ def check_plan_hook():
         helm.uninstall("holdfast", wait="hookOnly")
         cluster.objects["PersistentVolumeClaim", "data-holdfast-1"] = claim
         job = find_hook(helm.install, {"plan": "a"})
-        assert "post-install" in job["metadata"]["annotations"]["helm.sh/hook"] and "ttlSecondsAfterFinished" not in job["spec"]
-        assert "--strict" in str(job) and "--replaces" not in str(job)
-        # Helm leaves the job there if it fails.
-        cluster.objects["Job", name] = job
-        assert not find_hook(helm.upgrade, {"plan": "a", "backups": {"volume": {"emptyDir": {}}, "restore": "a.backup"}})
-        assert find_hook(helm.upgrade, {"plan": "a"})["metadata"]["annotations"] == job["metadata"]["annotations"]
+        assert "post-install" in job["metadata"]["annotations"]["helm.sh/hook"] and "--strict" in str(job)
         assert not find_hook(helm.upgrade, {"plan": "a"})
 
-        before = dict(cluster.objects)
-        job = find_hook(helm.upgrade, {"plan": "b"})
+        # The first try ends in its first hooks, or between these and the last ones.
+        for obstacle in ("holdfast-check-nodes", "holdfast-gateway"):
+            helm.uninstall("holdfast", wait="hookOnly")
+            cluster.refused = obstacle
+            with contextlib.suppress(helm_python.HelmError):
+                find_hook(helm.install, {"plan": "a"})
+                raise AssertionError(f"the installation has passed without {obstacle}")
+            cluster.refused = None
+            assert "post-upgrade" in find_hook(helm.upgrade, {"plan": "a"})["metadata"]["annotations"]["helm.sh/hook"]
+            assert not find_hook(helm.upgrade, {"plan": "a"})
+
+        assert not find_hook(helm.upgrade, {"plan": "b", "backups": {"volume": {"emptyDir": {}}, "restore": "a.backup"}})
+        assert "post-upgrade" in find_hook(helm.upgrade, {"plan": "b"})["metadata"]["annotations"]["helm.sh/hook"]
+
+        assert cluster.objects[ACCEPTED_PLAN]["data"]["plan.yaml"] == "b"
+        job = find_hook(helm.upgrade, {"plan": "c"})
         validate(json.dumps(job))
+        assert "pre-upgrade" in job["metadata"]["annotations"]["helm.sh/hook"]
         pod = job["spec"]["template"]["spec"]
         (container,) = pod["containers"]
         mount, volume = container["volumeMounts"][-1], pod["volumes"][-1]
-        assert container["args"][-2:] == ["--replaces", f"{mount['mountPath']}/plan.yaml"] and mount["name"] == volume["name"]
-        assert before["ConfigMap", volume["configMap"]["name"]]["data"] == {"plan.yaml": "a"}
+        assert container["args"][2:4] == ["--replaces", f"{mount['mountPath']}/plan.yaml"] and mount["name"] == volume["name"]
+        assert ("ConfigMap", volume["configMap"]["name"]) == ACCEPTED_PLAN
+
+
+def check_rollback_hook():
+    """A rollback's job is excused only if its plan is the last one that has passed."""
+    with test_upgrade.helm_and_cluster() as (helm, cluster):
+        helm.install(CHART, "holdfast", {"plan": "a"}, wait="hookOnly")
+        helm.upgrade(CHART, "holdfast", {"plan": "b"}, wait="hookOnly")
+        for revision, is_excused in ((2, True), (1, False), (1, True)):
+            accepted = cluster.objects[ACCEPTED_PLAN]["data"]
+            helm.rollback("holdfast", version=revision, wait="hookOnly")
+            job = cluster.jobs.pop("holdfast-roll-back-plan")
+            validate(json.dumps(job))
+            (container,) = job["spec"]["template"]["spec"]["containers"]
+            assert (container["env"][-1]["valueFrom"]["configMapKeyRef"]["key"] in accepted) == is_excused, revision
 
 
 def play(made, place):

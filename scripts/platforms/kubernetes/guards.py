@@ -45,6 +45,16 @@ def read_field(resource: str, path: str) -> str:
     return kubectl("get", resource, f"--output=jsonpath={{{path}}}")
 
 
+def read_revision() -> str:
+    return str(json.loads(helm("status", "holdfast", "--output=json"))["version"])
+
+
+def assert_fails(reason: str, *words: str) -> None:
+    log(f"    must fail: helm {' '.join(words)}")
+    done = attempt("helm", "--namespace", NAMESPACE, *words, cwd=FOLDER)
+    assert done.returncode != 0 and reason in done.stdout + done.stderr, done
+
+
 def find_gateways() -> str:
     return f"http://{read_field('service/holdfast-gateway', '.spec.clusterIP')}:8080"
 
@@ -56,10 +66,8 @@ def assert_refused(flag: str, reason: str) -> None:
         resources = ("configmap/holdfast-nodes", "configmap/holdfast-gateway", "statefulset/holdfast", GATEWAYS)
         return kubectl("get", *resources, "--output=jsonpath={.items[*].data}{.items[*].spec}")
 
-    log(f"    must fail: {flag!r}")
     before = read_state()
-    done = attempt("helm", "--namespace", NAMESPACE, *UPGRADE, flag, cwd=FOLDER)
-    assert done.returncode != 0 and reason in done.stdout + done.stderr, done
+    assert_fails(reason, *UPGRADE, flag)
     assert read_state() == before
 
 
@@ -124,12 +132,12 @@ def a_gateway_serves_while_an_upgrade_a_restart_and_a_rollback_overlap() -> None
     with expect_a_gateway_throughout():
         for line in pages.read_commands(PAGE, "Installations from before 0.8.0"):
             type_command(line)
-        revision = json.loads(helm("status", "holdfast", "--output=json"))["version"]
+        revision = read_revision()
         helm(*UPGRADE, "--set=gateway.podLabels.update=first")
         wait_until_the_last_old_gateway_stops()
         kubectl("rollout", "restart", GATEWAYS)
         helm(*UPGRADE, "--set=gateway.podLabels.update=second")
-        helm("rollback", "holdfast", str(revision))
+        helm("rollback", "holdfast", revision)
         kubectl("rollout", "status", GATEWAYS)
 
 
@@ -193,14 +201,33 @@ def after_a_merge_the_value_changes_the_plan_again() -> None:
     assert_plan(5000)
 
 
+def a_rollback_to_another_plan_fails_until_it_is_published() -> None:
+    revision = read_revision()
+    write_plan(5100)
+    helm(*UPGRADE, "--set-file=plan=plan.yaml")
+    holdfast("plan", "apply", "-", stdin=write_plan(5200))
+    helm("rollback", "holdfast", read_revision())
+    for _ in range(2):
+        assert_fails("has changed the plan", "rollback", "holdfast", revision)
+    helm("rollback", "holdfast", revision, "--no-hooks")
+    assert_refused("--reuse-values", "has changed the plan")
+    assert_plan(5200)
+
+    holdfast("plan", "apply", "-", stdin=write_plan(5100))
+    helm("rollback", "holdfast", revision)
+    assert_plan(5000)
+
+
 def without_a_quorum_callers_get_the_reason_and_upgrades_pass() -> None:
     key = holdfast("key", "create", "app", "--tenant=acme").strip()
     url = find_gateways()
+    write_plan(5000)
     with expect_a_gateway_throughout():
         kubectl("delete", "statefulset/holdfast", "--cascade=foreground")
         wait_until("the gateways notice the outage", lambda: callers.fetch(f"{url}/readyz").status == 503)
         # This takes longer than the probes need to take a gateway out of the Service.
         helm(*UPGRADE, "--set-file=plan=plan.yaml", "--set=nodes.resources.requests.cpu=1000")
+        helm("rollback", "holdfast", read_revision())
         response = callers.chat(url, key)
         assert response.status == 503 and "limiter_unavailable" in response.body, response
         assert read_field(GATEWAYS, ".status.readyReplicas") == "2"
@@ -220,9 +247,11 @@ def a_reinstallation_fails_until_its_plan_is_published() -> None:
     holdfast("plan", "apply", "-", stdin=write_plan(6000))
     helm("uninstall", "holdfast", "--wait", "--cascade=foreground")
     wanted = write_plan(7000)
-    for hook in ("post-install", "pre-upgrade"):
-        done = attempt("helm", "--namespace", NAMESPACE, *install, cwd=FOLDER)
-        assert done.returncode != 0 and hook in done.stderr and "has changed the plan" in done.stdout + done.stderr, done
+    # The first try ends before its last hooks, and only the second lets the nodes start.
+    assert_fails("StatefulSet", *install, "--set=nodes.resources.requests.cpu=1000", "--wait", "--timeout=45s")
+    kubectl("delete", "statefulset/holdfast", "--cascade=foreground")
+    for _ in range(2):
+        assert_fails("has changed the plan", *install)
     assert_plan(6000)
 
     holdfast("plan", "apply", "-", stdin=wanted)
@@ -237,6 +266,7 @@ SCENARIOS = [
     values_that_would_stop_a_pod_change_nothing,
     the_chart_never_replaces_the_plan_of_a_person,
     after_a_merge_the_value_changes_the_plan_again,
+    a_rollback_to_another_plan_fails_until_it_is_published,
     without_a_quorum_callers_get_the_reason_and_upgrades_pass,
     doctor_reads_closed_gateways_that_have_their_own_certificate,
     a_reinstallation_fails_until_its_plan_is_published,

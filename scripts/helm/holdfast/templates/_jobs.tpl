@@ -40,7 +40,7 @@ spec:
 
 {{/* A job that must succeed before Helm changes anything, and its files:
 (dict "root" . "component" NAME "weight" ORDER "like" POD_TEMPLATE "files" (dict NAME TEXT) "commands" (dict CONTAINER ARGS)).
-With "reinstalls", an installation runs it last, and a failed job stays. */}}
+With "after" EVENTS, it runs after these changes instead. */}}
 {{- define "holdfast.hook" -}}
 {{- $name := include "holdfast.job-name" (dict "root" .root "suffix" .component) }}
 {{- if not (include "holdfast.sees-cluster" .root) }}
@@ -49,7 +49,7 @@ With "reinstalls", an installation runs it last, and a failed job stays. */}}
   {{- $name = include "holdfast.job-name" (dict "root" .root "suffix" (printf "%s-%s" .component $digest)) }}
 {{- end }}
 {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
-{{- if .reinstalls }}{{ $_ := set $hook "helm.sh/hook" "post-install,pre-upgrade" }}{{ end }}
+{{- with .after }}{{ $_ := set $hook "helm.sh/hook" . }}{{ end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -69,14 +69,22 @@ metadata:
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   activeDeadlineSeconds: 900
-  {{- if .reinstalls }}
+  {{- if .after }}
   # A try fails if the plan's ordinary job publishes at the same moment.
   backoffLimit: 2
   {{- else }}
   backoffLimit: 0
-  ttlSecondsAfterFinished: 3600
   {{- end }}
+  ttlSecondsAfterFinished: 3600
   template: {{- include "holdfast.job-pod" (set (set . "config" $name) "restart" "Never") | nindent 4 }}
+{{- end }}
+
+{{/* Adds a ConfigMap with a plan to a pod, if it exists: (dict "pod" POD_TEMPLATE "folder" NAME "config" CONFIG_MAP). */}}
+{{- define "holdfast.mount-plan" -}}
+{{- $container := first .pod.spec.containers }}
+{{- $volume := dict "name" (printf "%s-plan" .folder) "configMap" (dict "name" .config "optional" true) }}
+{{- $_ := set .pod.spec "volumes" (append .pod.spec.volumes $volume) }}
+{{- $_ := set $container "volumeMounts" (append $container.volumeMounts (dict "name" $volume.name "mountPath" (printf "/etc/holdfast/%s" .folder))) }}
 {{- end }}
 
 {{/* A job's name has at most 63 characters: (dict "root" . "suffix" TEXT). */}}
@@ -93,16 +101,27 @@ spec:
 {{- end }}
 {{- end }}
 
-{{/* Not empty for an installation over kept volumes, which may hold another plan. Its failed job keeps this so for the next upgrades,
-because the plan's digest is recorded by then. A restore has no nodes to ask. */}}
-{{- define "holdfast.reinstalls" -}}
-{{- if not (.Values.backups | default dict).restore }}
-  {{- $job := lookup "batch/v1" "Job" .Release.Namespace (include "holdfast.job-name" (dict "root" . "suffix" "change-plan")) }}
-  {{- if dig "metadata" "annotations" "helm.sh/hook" "" $job | contains "post-install" }}true{{ end }}
-  {{- range until (ternary (int .Values.nodes.replicas) 0 .Release.IsInstall) }}
-    {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" (include "holdfast.name" $) .) }}true{{ end }}
-  {{- end }}
+{{- define "holdfast.plan-config" -}}
+{{ include "holdfast.name" . }}-plan-{{ include "holdfast.plan" . | sha256sum | trunc 8 }}
 {{- end }}
+
+{{- define "holdfast.has-volumes" -}}
+{{- range until (int .Values.nodes.replicas) }}
+  {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" (include "holdfast.name" $) .) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* Writes the record of plan-hooks.yaml, once all jobs of an event have succeeded: (dict "name" NAME "events" EVENTS "data" DATA). */}}
+{{- define "holdfast.plan-record" }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .name }}
+  annotations:
+    helm.sh/hook: {{ .events }}
+    helm.sh/hook-weight: "4"
+data: {{- toYaml .data | nindent 2 }}
 {{- end }}
 
 {{- define "holdfast.publishes-plan" -}}
