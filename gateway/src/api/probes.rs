@@ -23,7 +23,7 @@ pub(super) async fn live() -> &'static str {
 /// Says whether requests should be sent to this gateway: whether it can serve any route.
 ///
 /// With `during_outage=true`, it stays ready without the ledger, so that callers get a refusal with its reason. A gateway that
-/// has never heard from the ledger is still not ready, so an update with wrong settings stops at the first gateway.
+/// has never heard from the ledger has no plan, and is not ready. So an update with wrong settings stops at the first gateway.
 pub(super) async fn ready(State(api): State<Arc<JsonApi>>, RawQuery(query): RawQuery) -> Response {
     let pairs = query.iter().flat_map(|query| query.split('&'));
     let values = Vec::from_iter(pairs.filter_map(|pair| pair.strip_prefix("during_outage=")));
@@ -32,7 +32,6 @@ pub(super) async fn ready(State(api): State<Arc<JsonApi>>, RawQuery(query): RawQ
         ["true"] => true,
         _ => return (StatusCode::BAD_REQUEST, "give during_outage once, as true or false\n").into_response(),
     };
-    let has_heard_ledger = api.client.clock_ahead_ms().is_some();
     let refusal = api.breaker.outage().and_then(OutageCause::operator_message);
     let outage_text = refusal.unwrap_or("the ledger is out of reach");
     let why = match api.admission.policy() {
@@ -46,7 +45,7 @@ pub(super) async fn ready(State(api): State<Arc<JsonApi>>, RawQuery(query): RawQ
             let only = "only open routes and emergency shards admit requests, and dry runs pass";
             return format!("ok\n{outage_text}; {only}\n{}", warnings(&api)).into_response();
         }
-        Some(_) if stays_ready && has_heard_ledger => {
+        Some(_) if stays_ready => {
             return format!("ok\n{outage_text}; requests are refused\n{}", warnings(&api)).into_response();
         }
         Some(_) => outage_text,

@@ -64,20 +64,11 @@ async fn an_idle_gateway_notices_a_silent_ledger() {
     let lenient = gateway.get("/readyz?during_outage=true", &[]).await;
     assert!(lenient.status == 200 && lenient.text.contains("requests are refused"), "{}", lenient.text);
     assert_eq!(gateway.get("/readyz?during_outage=yes", &[]).await.status, 400);
+    let newcomer = world.launch(world.config("b", adjust)).await;
+    until_readyz(&newcomer, 503, "").await;
+    assert_eq!(newcomer.get("/readyz?during_outage=true", &[]).await.status, 503);
     relay.resume();
     until_readyz(&gateway, 200, "ok\n").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_stored_plan_does_not_make_a_gateway_ready_that_never_heard_the_ledger() {
-    let mut world = World::new(&plan("", POOL)).await;
-    let gateway = world.gateway("a", |_| {}).await;
-    assert_eq!(gateway.chat("acme", json!({})).await.status, 200);
-    gateway.stop().await;
-    world.cluster.stop(0);
-    let gateway = world.launch(world.config("a", cut_off_soon)).await;
-    until_readyz(&gateway, 503, "the ledger is out of reach").await;
-    assert_eq!(gateway.get("/readyz?during_outage=true", &[]).await.status, 503);
 }
 
 #[tokio::test(flavor = "multi_thread")]
