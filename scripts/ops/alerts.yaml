@@ -339,6 +339,14 @@ groups:
           summary: "{{ $labels.instance }} gets no answers from the ledger, or has no access to it"
           description: "What it does with requests meanwhile is the plan's on_unavailable."
           runbook_url: docs/operate/alerts.md#holdfastgatewaywithoutledger
+      - alert: HoldfastUpstreamDown
+        expr: sum by (job, upstream) (holdfast_gateway_upstream_failing) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }}: the upstream {{ $labels.upstream }} fails at {{ $value }} of the gateways"
+          description: "`holdfast doctor` names the gateways, and their logs have the cause."
+          runbook_url: docs/operate/alerts.md#holdfastupstreamdown
       # `for` is longer than the range, so that one burst does not fire.
       - alert: HoldfastUpstreamsBusy
         expr: sum by (job) (rate(holdfast_gateway_requests_total{outcome="upstream_busy"}[4m])) > 0
@@ -346,7 +354,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }}: callers get upstream_busy, because no upstream of their model has room"
-          description: "`holdfast quota --global` shows the quotas of providers."
+          description: "`holdfast top rates` shows the quotas of providers, and who uses them."
           runbook_url: docs/operate/alerts.md#holdfastupstreamsbusy
       - alert: HoldfastGatewayUncounted
         expr: increase(holdfast_gateway_uncounted_total[10m]) > 0

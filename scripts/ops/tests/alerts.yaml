@@ -52,6 +52,8 @@ tests:
       - { series: 'holdfast_leader_changes_total{job="holdfast", instance="b"}', values: "6x90 8x210" }
       - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="global", unit="tokens", reason="frozen"}', values: "0+1x300" }
       - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="global", unit="tokens", reason="never fits"}', values: "0+1x300" }
+      # An upstream fails for a moment.
+      - { series: 'holdfast_gateway_upstream_failing{job="holdfast-gateway", instance="g", upstream="u"}', values: "0x100 1x2 0x197" }
       # A provider's quota is full, and the next upstream serves all requests but one burst.
       - { series: 'holdfast_rejections_total{job="holdfast", instance="b", level="upstream", unit="tokens", reason="spent"}', values: "0+9000x300" }
       - { series: 'holdfast_commands_total{job="holdfast", instance="b", command="reserve", outcome="refused"}', values: "0+9000x300" }
@@ -317,6 +319,28 @@ tests:
           - { labels: '{alertname="HoldfastBackupsFail"}', value: 1 }
       - eval_time: 115m
         expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~".*Backup.*"})
+        exp_samples: []
+
+  # One of two upstreams fails at two gateways, which gives one alert. It ends when both have had an answer.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_gateway_upstream_failing{job="holdfast-gateway", instance="g", upstream="down"}', values: "0x9 1x9 0x20" }
+      - { series: 'holdfast_gateway_upstream_failing{job="holdfast-gateway", instance="h", upstream="down"}', values: "0x9 1x19 0x10" }
+      - { series: 'holdfast_gateway_upstream_failing{job="holdfast-gateway", instance="g", upstream="spare"}', values: "0x40" }
+    promql_expr_test:
+      - eval_time: 14m
+        expr: count by (alertname) (ALERTS{alertname="HoldfastUpstreamDown", alertstate="firing"})
+        exp_samples: []
+      - eval_time: 16m
+        expr: count by (alertname) (ALERTS{alertname="HoldfastUpstreamDown", alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="HoldfastUpstreamDown"}', value: 1 }
+      - eval_time: 25m
+        expr: count by (alertname) (ALERTS{alertname="HoldfastUpstreamDown", alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="HoldfastUpstreamDown"}', value: 1 }
+      - eval_time: 31m
+        expr: count by (alertname) (ALERTS{alertname="HoldfastUpstreamDown", alertstate="firing"})
         exp_samples: []
 
   # Renewals of credentials for 15 minutes and for an hour fail from half their life on. The second recovers after 70 minutes.
