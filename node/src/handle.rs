@@ -122,6 +122,11 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         self.inner.proposer.refuser().lines.figures(self.now_ms())
     }
 
+    /// The requests that wait at this node.
+    pub(crate) fn list_waiting(&self) -> Vec<crate::propose::line::WaitingRequest> {
+        self.inner.proposer.refuser().lines.list_waiting(self.now_ms())
+    }
+
     /// Counts waiting requests in these ceilings, so that the tenants' shares and the metrics cover them.
     pub(crate) fn count_places_in(&self, ceilings: &Ceilings) {
         self.inner.proposer.refuser().lines.count_places_in(ceilings);

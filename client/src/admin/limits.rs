@@ -74,6 +74,16 @@ impl Client {
 
     /// Every limit that applies to a request, where its amount comes from, what is left, and the decision. Changes nothing.
     pub async fn explain(&self, request: &Request) -> Result<v1::ExplainResponse, CallError> {
+        self.explain_with(request, None).await
+    }
+
+    /// As [`Client::explain`]. With `lines`, it also tells whether the request would stop at a line or a quota.
+    #[doc(hidden)]
+    pub async fn explain_with(
+        &self,
+        request: &Request,
+        lines: Option<v1::ExplainLines>,
+    ) -> Result<v1::ExplainResponse, CallError> {
         let labels = request.merge_labels(&self.labels)?;
         let request = v1::ExplainRequest {
             request: Some((&request.to_reserve(0, 0)?.request).into()),
@@ -81,6 +91,7 @@ impl Client {
             credential_labels: encode_labels(&labels.of_credential),
             other_names: encode_other_names(self.other_names()),
             rate_tokens: self.rate_tokens,
+            lines,
             stale: self.options.stale,
         };
         self.later_unary(Kind::Read, request, methods::LIMITS_EXPLAIN).await

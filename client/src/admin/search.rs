@@ -35,6 +35,14 @@ impl Client {
         self.later_unary(Kind::Read, request, methods::SEARCH_BALANCES).await
     }
 
+    /// The shared rates, the quotas of providers, and each other balance for which requests wait.
+    pub async fn search_rates(
+        &self,
+        request: v1::SearchRatesRequest,
+    ) -> Result<v1::SearchRatesResponse, CallError> {
+        self.later_unary(Kind::Read, request, methods::SEARCH_RATES).await
+    }
+
     /// A page of the active freezes.
     pub async fn search_freezes(
         &self,

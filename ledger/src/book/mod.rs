@@ -364,6 +364,12 @@ impl Book {
         self.generations.plan().map(|plan| &plan.published)
     }
 
+    /// The later keys of the active plan.
+    #[doc(hidden)]
+    pub fn plan_extension(&self) -> Option<&Arc<crate::plan::PlanExtension>> {
+        self.generations.plan().map(|plan| &plan.extension)
+    }
+
     /// The active plan's words for messages.
     pub fn wording(&self) -> &Wording {
         self.generations.plan().map_or(const { &Wording::USUAL }, |plan| &plan.extension.wording)

@@ -44,3 +44,14 @@ pub(crate) const CORRECTION_REFILL_MS: u64 = 60_000;
 pub(crate) const LIMITS_COUNTED_MAX: usize = 4 * holdfast_ledger::limits::LIMITS_PER_PLAN_MAX;
 
 const _: () = assert!(NEAR_PAUSE_MS_MIN <= PAUSE_MS_MIN && PAUSE_MS_MIN <= PAUSE_MS_MAX);
+
+/// Most balances in a list of rates, and most tenants of each.
+pub(crate) const RATES_LISTED_MAX: usize = 200;
+pub(crate) const RATE_TENANTS_MAX: usize = 20;
+
+/// A list of rates counts the requests that have ended within this time, ms, but reads at most so many rows for that.
+pub(crate) const RATE_WINDOW_MS: u64 = 60_000;
+pub(crate) const RATE_ROWS_MAX: u64 = 4_096;
+
+/// Most upstreams in one explanation.
+pub(crate) const ATTEMPTS_EXPLAINED_MAX: usize = 64;

@@ -55,6 +55,8 @@ pub struct Sample {
     pub ceilings: Vec<Figure>,
     /// The lines of waiting requests, by limit.
     pub lines: BTreeMap<LimitId, LineFigures>,
+    /// How full each shared rate and each provider's quota is, in parts per million.
+    pub rates_used_ppm: BTreeMap<LimitId, u64>,
     /// Open reservations by state.
     pub open: Vec<(State, u64)>,
     /// Ended reservations and tombstones that the book remembers.
@@ -173,6 +175,7 @@ impl SampleEncoder<'_> {
         self.encode_node_gauges(sample)?;
         self.encode_raft_gauges(sample)?;
         self.encode_book_gauges(sample)?;
+        self.encode_rates(&sample.rates_used_ppm)?;
         self.encode_time_gauges(sample)?;
         self.encode_disk_gauges(sample)?;
         self.encode_connection_gauges(sample)?;
@@ -293,6 +296,18 @@ impl SampleEncoder<'_> {
             "Size of the last snapshot that the node built",
             sample.counters.snapshot_bytes,
         )
+    }
+
+    fn encode_rates(&mut self, used_ppm: &BTreeMap<LimitId, u64>) -> fmt::Result {
+        if used_ppm.is_empty() {
+            return Ok(());
+        }
+        let help = "How full a shared rate or a provider's quota is";
+        let mut family = self.encoder.encode_descriptor("rate_used_ratio", help, None, MetricType::Gauge)?;
+        for (limit, ppm) in used_ppm {
+            ConstGauge::new(*ppm as f64 / 1e6).encode(family.encode_family(&[("limit", limit.as_str())])?)?;
+        }
+        Ok(())
     }
 
     fn encode_lines(&mut self, lines: &BTreeMap<LimitId, LineFigures>) -> fmt::Result {

@@ -10,7 +10,7 @@
 mod batcher;
 mod bounds;
 mod encode;
-mod line;
+pub(crate) mod line;
 mod queue;
 mod refuse;
 

@@ -1,11 +1,14 @@
 //! Supplies what the HTTP port shows of this node: the results of probes, the metrics and the lines of the status page.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use holdfast_ledger::Book;
 use holdfast_ledger::answer::State;
+use holdfast_ledger::ids::LimitId;
 use holdfast_proto::ErrorReason;
 use holdfast_tls::Certificates;
 use hyper::Request;
@@ -15,6 +18,7 @@ use tokio::sync::watch;
 
 use crate::api::{Claim, Context};
 use crate::http::{Refused, StatusSource};
+use crate::limits::line::RATES_LISTED_MAX;
 use crate::metrics::Sample;
 use crate::raft::DiskUsage;
 use crate::storage::history::HistoryReader;
@@ -105,6 +109,7 @@ impl StatusSource for NodeStatusSource {
         let voters = status.members.iter().filter(|member| member.is_voter).count();
         let certificates = self.cx.certificates.as_ref();
         let record = self.cx.node.record();
+        let now_ms = self.cx.node.now_ms();
 
         let sample = Sample {
             has_leader: status.leader.is_some(),
@@ -124,6 +129,7 @@ impl StatusSource for NodeStatusSource {
             revision: status.revision,
             generation: status.generation,
             lines: self.cx.node.line_figures(),
+            rates_used_ppm: self.cx.node.replica().read(|book| measure_rates(book, now_ms)),
             ceilings: ledger_ceilings.chain(self.cx.shares.all.figures()).collect(),
             queue_depth: status.queued_commands as u64,
             open: vec![
@@ -188,4 +194,17 @@ impl StatusSource for NodeStatusSource {
             ("plan generation", status.generation.to_string()),
         ]
     }
+}
+
+/// The fullest balance of each shared rate and quota, in parts per million. Callers choose models and labels, so these get no
+/// series of their own.
+fn measure_rates(book: &Book, now_ms: u64) -> BTreeMap<LimitId, u64> {
+    let mut fullest: BTreeMap<LimitId, u64> = BTreeMap::new();
+    for key in book.list_shared_rates(RATES_LISTED_MAX) {
+        if let Some(balance) = book.explain_balance(&Arc::new(key), None, now_ms) {
+            let ppm = fullest.entry(balance.line.limit.clone()).or_default();
+            *ppm = balance.line.ratio_ppm.max(*ppm);
+        }
+    }
+    fullest
 }

@@ -86,6 +86,7 @@ fn the_document_tells_every_metric_and_its_type() {
     let lines = [(rejection().limit, Default::default())].into();
     let known = Sample {
         lines,
+        rates_used_ppm: [(rejection().limit, 1)].into(),
         unplanned_elections: 1,
         clock_off_ms: Some(1),
         disk_free_bytes: Some(1),

@@ -141,7 +141,8 @@ impl From<&ReserveOptions> for v1::ReserveOptions {
     }
 }
 
-fn encode_attempt(attempt: &UpstreamAttempt) -> v1::UpstreamAttempt {
+#[doc(hidden)]
+pub fn encode_attempt(attempt: &UpstreamAttempt) -> v1::UpstreamAttempt {
     v1::UpstreamAttempt {
         upstream: attempt.upstream.to_string(),
         route: attempt.route.to_string(),
@@ -151,7 +152,8 @@ fn encode_attempt(attempt: &UpstreamAttempt) -> v1::UpstreamAttempt {
     }
 }
 
-fn decode_attempt(wire: &v1::UpstreamAttempt) -> Result<Box<UpstreamAttempt>, FieldError> {
+#[doc(hidden)]
+pub fn decode_attempt(wire: &v1::UpstreamAttempt) -> Result<Box<UpstreamAttempt>, FieldError> {
     Ok(Box::new(UpstreamAttempt {
         upstream: name("options.next_attempt.upstream", &wire.upstream)?,
         route: name("options.next_attempt.route", &wire.route)?,

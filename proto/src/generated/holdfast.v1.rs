@@ -6735,6 +6735,36 @@ pub struct ExplainRequest {
     /// As in `ReserveOptions`, and also from every caller. Needs rules version 15.
     #[prost(uint64, optional, tag = "6")]
     pub rate_tokens: ::core::option::Option<u64>,
+    /// Also asks the leader's lines, and the quotas of these attempts.
+    #[prost(message, optional, tag = "7")]
+    pub lines: ::core::option::Option<ExplainLines>,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExplainLines {
+    /// The upstreams that may answer. At most 64.
+    #[prost(message, repeated, tag = "1")]
+    pub attempts: ::prost::alloc::vec::Vec<UpstreamAttempt>,
+    /// Nothing else can answer, so the request is not admitted now if quotas stop all attempts.
+    #[prost(bool, tag = "2")]
+    pub is_complete: bool,
+}
+/// The line or the quota at which a request stops.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExplainedStop {
+    #[prost(string, tag = "1")]
+    pub limit: ::prost::alloc::string::String,
+    /// For a quota.
+    #[prost(string, optional, tag = "2")]
+    pub upstream: ::core::option::Option<::prost::alloc::string::String>,
+    /// 0: the request cannot wait.
+    #[prost(uint64, tag = "3")]
+    pub wait_max_ms: u64,
+    /// Of the requests that the caller may see.
+    #[prost(uint64, tag = "4")]
+    pub waiting: u64,
+    #[prost(uint64, tag = "5")]
+    pub longest_wait_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainResponse {
@@ -6764,6 +6794,9 @@ pub struct ExplainResponse {
     /// Set if the request's user is a frozen or removed person. The ledger admits such a request from a front end.
     #[prost(string, optional, tag = "11")]
     pub person_warning: ::core::option::Option<::prost::alloc::string::String>,
+    /// Only with `lines`. The decision is that for a request that does not wait.
+    #[prost(message, optional, tag = "12")]
+    pub stop: ::core::option::Option<ExplainedStop>,
     #[prost(oneof = "explain_response::Decision", tags = "9, 10")]
     pub decision: ::core::option::Option<explain_response::Decision>,
 }
@@ -13083,6 +13116,71 @@ pub struct ReversalNote {
     #[prost(string, optional, tag = "3")]
     pub command: ::core::option::Option<::prost::alloc::string::String>,
 }
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ActivityRequest {
+    #[prost(message, optional, tag = "1")]
+    pub selection: ::core::option::Option<UsageSelection>,
+    /// Intervals of an hour, instead of a minute.
+    #[prost(bool, tag = "2")]
+    pub hourly: bool,
+    /// Separate figures for each model.
+    #[prost(bool, tag = "3")]
+    pub by_model: bool,
+    /// `last` of the answer before. 0: from the first row of the selection on.
+    #[prost(uint64, tag = "4")]
+    pub after: u64,
+    #[prost(bool, tag = "5")]
+    pub stale: bool,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ActivityPage {
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// Sorted by start and model. Intervals without requests and refusals are left out.
+    #[prost(message, repeated, tag = "2")]
+    pub intervals: ::prost::alloc::vec::Vec<ActivityInterval>,
+    /// The number of the last row that was read.
+    #[prost(uint64, tag = "3")]
+    pub last: u64,
+    /// How many later rows the record has already.
+    #[prost(uint64, tag = "4")]
+    pub rows_left: u64,
+    /// The time of the first row that the record keeps. 0: it has none.
+    #[prost(uint64, tag = "5")]
+    pub first_at_ms: u64,
+}
+/// The requests that have ended in an interval.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ActivityInterval {
+    #[prost(uint64, tag = "1")]
+    pub start_ms: u64,
+    #[prost(string, tag = "2")]
+    pub model: ::prost::alloc::string::String,
+    /// With the errors, and without the refusals.
+    #[prost(uint64, tag = "3")]
+    pub requests: u64,
+    #[prost(uint64, tag = "4")]
+    pub errors: u64,
+    #[prost(uint64, tag = "5")]
+    pub refusals: u64,
+    /// Of the requests that have waited.
+    #[prost(message, optional, tag = "6")]
+    pub waited: ::core::option::Option<Durations>,
+    /// Of the requests whose start and end are known.
+    #[prost(message, optional, tag = "7")]
+    pub ran: ::core::option::Option<Durations>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Durations {
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    #[prost(uint64, tag = "2")]
+    pub sum_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub longest_ms: u64,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum UsageKind {
@@ -13359,6 +13457,29 @@ pub mod usage_record_client {
                 .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "Report"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Requests, errors, refusals and times, by minute or hour. An answer covers the rows after a cursor, so a caller that adds up the
+        /// answers reads each row only once.
+        pub async fn activity(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ActivityRequest>,
+        ) -> std::result::Result<tonic::Response<super::ActivityPage>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.UsageRecord/Activity",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "Activity"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Reads this member's whole record, and compares it with its book. The last message has the result.
         pub async fn verify(
             &mut self,
@@ -13518,6 +13639,14 @@ pub mod usage_record_server {
             tonic::Response<Self::ReportStream>,
             tonic::Status,
         > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Requests, errors, refusals and times, by minute or hour. An answer covers the rows after a cursor, so a caller that adds up the
+        /// answers reads each row only once.
+        async fn activity(
+            &self,
+            request: tonic::Request<super::ActivityRequest>,
+        ) -> std::result::Result<tonic::Response<super::ActivityPage>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
         /// Reads this member's whole record, and compares it with its book. The last message has the result.
@@ -13819,6 +13948,51 @@ pub mod usage_record_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.UsageRecord/Activity" => {
+                    #[allow(non_camel_case_types)]
+                    struct ActivitySvc<T: UsageRecord>(pub Arc<T>);
+                    impl<
+                        T: UsageRecord,
+                    > tonic::server::UnaryService<super::ActivityRequest>
+                    for ActivitySvc<T> {
+                        type Response = super::ActivityPage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ActivityRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UsageRecord>::activity(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ActivitySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14224,6 +14398,63 @@ pub struct UnitNameResponse {
     #[prost(string, optional, tag = "1")]
     pub unit_name: ::core::option::Option<::prost::alloc::string::String>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchRatesRequest {
+    /// Only the part of this tenant.
+    #[prost(string, optional, tag = "1")]
+    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchRatesResponse {
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// The longest lines first, then the fullest. At most 200.
+    #[prost(message, repeated, tag = "2")]
+    pub rates: ::prost::alloc::vec::Vec<Rate>,
+    /// The time that `ended` covers: a minute, or less in a busy cluster.
+    #[prost(uint64, tag = "3")]
+    pub window_ms: u64,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rate {
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<LimitSubject>,
+    /// Absent if the caller may see only its own part.
+    #[prost(message, optional, tag = "2")]
+    pub quota: ::core::option::Option<QuotaLine>,
+    /// Whether it is the quota of a provider.
+    #[prost(bool, tag = "3")]
+    pub is_quota: bool,
+    /// 0: requests do not wait for it.
+    #[prost(uint64, tag = "4")]
+    pub wait_max_ms: u64,
+    /// Of all tenants that the caller sees.
+    #[prost(message, optional, tag = "5")]
+    pub total: ::core::option::Option<RateUse>,
+    /// Those with the most requests first. At most 20.
+    #[prost(message, repeated, tag = "6")]
+    pub tenants: ::prost::alloc::vec::Vec<RateUse>,
+}
+/// Numbers of requests.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RateUse {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub waiting: u64,
+    /// How long the oldest waiting request has waited so far.
+    #[prost(uint64, tag = "3")]
+    pub longest_wait_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub running: u64,
+    #[prost(uint64, tag = "5")]
+    pub ended: u64,
+    /// What the ended requests have used, without the limit's weights.
+    #[prost(uint64, tag = "6")]
+    pub tokens: u64,
+}
 /// Generated client implementations.
 pub mod search_client {
     #![allow(
@@ -14390,6 +14621,28 @@ pub mod search_client {
                 .insert(GrpcMethod::new("holdfast.v1.Search", "Balances"));
             self.inner.unary(req, path, codec).await
         }
+        /// The shared rates, the quotas of providers, and each other balance for which requests wait. Only the leader answers.
+        pub async fn rates(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchRatesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchRatesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Search/Rates");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Search", "Rates"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The active freezes.
         pub async fn freezes(
             &mut self,
@@ -14529,6 +14782,16 @@ pub mod search_server {
             request: tonic::Request<super::SearchBalancesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SearchBalancesResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// The shared rates, the quotas of providers, and each other balance for which requests wait. Only the leader answers.
+        async fn rates(
+            &self,
+            request: tonic::Request<super::SearchRatesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchRatesResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -14770,6 +15033,51 @@ pub mod search_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BalancesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Search/Rates" => {
+                    #[allow(non_camel_case_types)]
+                    struct RatesSvc<T: Search>(pub Arc<T>);
+                    impl<
+                        T: Search,
+                    > tonic::server::UnaryService<super::SearchRatesRequest>
+                    for RatesSvc<T> {
+                        type Response = super::SearchRatesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchRatesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Search>::rates(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RatesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -20217,6 +20525,8 @@ pub mod methods {
         Method::new("/holdfast.v1.UsageRecord/Status");
     pub const USAGE_RECORD_LIST: Method<super::ListUsageRequest, super::UsagePage> =
         Method::new("/holdfast.v1.UsageRecord/List");
+    pub const USAGE_RECORD_ACTIVITY: Method<super::ActivityRequest, super::ActivityPage> =
+        Method::new("/holdfast.v1.UsageRecord/Activity");
     pub const USAGE_RECORD_ADD_RUNS: Method<super::AddRunsRequest, super::AddRunsResponse> =
         Method::new("/holdfast.v1.UsageRecord/AddRuns");
     pub const USAGE_RECORD_REVERSE: Method<super::ReverseRequest, super::ReverseResponse> =
@@ -20229,6 +20539,8 @@ pub mod methods {
         Method::new("/holdfast.v1.Search/Keys");
     pub const SEARCH_BALANCES: Method<super::SearchBalancesRequest, super::SearchBalancesResponse> =
         Method::new("/holdfast.v1.Search/Balances");
+    pub const SEARCH_RATES: Method<super::SearchRatesRequest, super::SearchRatesResponse> =
+        Method::new("/holdfast.v1.Search/Rates");
     pub const SEARCH_FREEZES: Method<super::SearchFreezesRequest, super::SearchFreezesResponse> =
         Method::new("/holdfast.v1.Search/Freezes");
     pub const SEARCH_LAST_AUDIT: Method<super::LastAuditRequest, super::LastAuditResponse> =
@@ -20273,6 +20585,8 @@ crate::unary::messages! {
     AcceptClocksResponse
     AcceptGapsRequest
     AcceptedGaps
+    ActivityPage
+    ActivityRequest
     AddMemberRequest
     AddRunsRequest
     AddRunsResponse
@@ -20395,6 +20709,8 @@ crate::unary::messages! {
     SearchFreezesRequest
     SearchFreezesResponse
     SearchKeysRequest
+    SearchRatesRequest
+    SearchRatesResponse
     SearchTenantsRequest
     SearchTenantsResponse
     SearchTwinsRequest

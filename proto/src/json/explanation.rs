@@ -25,6 +25,19 @@ documents! {
         labels: Labels = Labels::of(&answer.labels),
         limits: Vec<ExplainedLimit> = answer.limits.iter().map(ExplainedLimit::of).collect(),
         skipped: Vec<SkippedLimit> = answer.skipped.iter().map(SkippedLimit::of).collect(),
+        /// The line or the quota at which the request stops. `admitted` is for a request that does not wait
+        stop?: Option<ExplainedStop> = answer.stop.as_ref().map(ExplainedStop::of),
+    }
+
+    pub struct ExplainedStop::of(stop: &v1::ExplainedStop) {
+        limit: String = stop.limit.clone(),
+        /// For the quota of a provider
+        upstream: Option<String> = stop.upstream.clone(),
+        /// 0: the request cannot wait
+        wait_max_ms: u64 = stop.wait_max_ms,
+        /// Of the requests that the caller may see
+        waiting: u64 = stop.waiting,
+        longest_wait_ms: u64 = stop.longest_wait_ms,
     }
 
     pub struct ExplainedRefusal::of(failure: &Failure) {

@@ -233,12 +233,29 @@ fn count_unpriced_fees(details: &v1::UsageDetails) -> Value<'_> {
     number(fees.count() as u64)
 }
 
-fn duration(row: &UsageRow) -> Value<'static> {
-    if row.started_at_ms == 0 {
-        return Value::None;
+impl UsageRow {
+    /// How long the request has run, if its start and its end are known.
+    #[doc(hidden)]
+    pub fn duration_ms(&self) -> Option<u64> {
+        self.ended_at_ms.checked_sub(self.started_at_ms).filter(|_| self.started_at_ms > 0)
     }
-    let duration_ms = row.ended_at_ms.checked_sub(row.started_at_ms);
-    duration_ms.map_or(Value::None, |ms| Value::Number(ms.into()))
+
+    /// How long the request has waited before it ran.
+    #[doc(hidden)]
+    pub fn waited_ms(&self) -> u64 {
+        self.details.as_ref().map_or(0, |details| details.waited_ms)
+    }
+}
+
+fn duration(row: &UsageRow) -> Value<'static> {
+    row.duration_ms().map_or(Value::None, |ms| Value::Number(ms.into()))
+}
+
+fn add_up_time(row: &UsageRow) -> Value<'static> {
+    match row.duration_ms() {
+        Some(duration_ms) => Value::Number(i128::from(duration_ms) + i128::from(row.waited_ms())),
+        None => number(row.waited_ms()),
+    }
 }
 
 fn source(row: &UsageRow) -> Value<'_> {
@@ -344,6 +361,9 @@ pub const COLUMNS: &[Column] = &[
     plain_column("waited_ms", Number, |row| detail(row, |details| number(details.waited_ms))),
 ];
 
+/// Columns that only filters have, since a row shows their parts.
+const FILTER_COLUMNS: &[Column] = &[plain_column("total_ms", Number, add_up_time)];
+
 /// A column or a label.
 #[derive(Clone, Debug)]
 pub enum Field {
@@ -356,7 +376,7 @@ pub enum Field {
 impl Field {
     /// The column with this name, or else the label. `label:NAME` is always a label.
     pub fn named(field: &str, name: &str) -> Result<Field, FieldError> {
-        if let Some(column) = COLUMNS.iter().find(|column| column.name == name) {
+        if let Some(column) = COLUMNS.iter().chain(FILTER_COLUMNS).find(|column| column.name == name) {
             return Ok(Field::Column(column));
         }
         let label = name.strip_prefix("label:").unwrap_or(name);

@@ -149,6 +149,16 @@ impl Client {
         .await
     }
 
+    /// Requests, errors, refusals and times of the rows after a cursor, by minute or hour.
+    pub async fn usage_activity(&self, request: &v1::ActivityRequest) -> Result<v1::ActivityPage, CallError> {
+        self.call_member_with_rows(|client| {
+            let request =
+                v1::ActivityRequest { stale: request.stale || client.options.stale, ..request.clone() };
+            async move { client.later_unary(Kind::Read, request, methods::USAGE_RECORD_ACTIVITY).await }
+        })
+        .await
+    }
+
     /// Lets every member compare its usage record with its balances, and compares the members' rows. `progress` gets a
     /// member's id, the number of rows that it has read, and the total number of rows.
     pub async fn verify_usage(&self, progress: impl FnMut(u64, u64, u64)) -> Result<Verified, CallError> {

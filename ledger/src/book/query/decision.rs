@@ -260,6 +260,21 @@ impl Book {
         })
     }
 
+    /// One balance at max(book time, `at_ms`), and whether it has `amount`. `None`: the active plan lacks its limit.
+    #[doc(hidden)]
+    pub fn explain_balance(
+        &self,
+        key: &Arc<LineageId>,
+        amount: Option<u64>,
+        at_ms: u64,
+    ) -> Option<ExplainedLimit> {
+        let now_ms = at_ms.max(self.header.clock_ms);
+        let plan = &self.plan()?.plan;
+        let (lineage, held_before) = self.project(key, plan.limit(&key.limit)?.unit, now_ms).ok()??;
+        let balance = ProjectedLineage { lineage, amount, held_before, is_rate_leg: false };
+        self.explain_limit(plan, &balance, OtherNames::none(), now_ms)
+    }
+
     fn explain_limit(
         &self,
         plan: &Plan,

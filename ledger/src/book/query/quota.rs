@@ -109,6 +109,29 @@ impl Book {
         (quotas, next)
     }
 
+    /// The balances that tenants share and that are no budgets: buckets, slots and the quotas of providers. Lists at most
+    /// `most` split balances of each limit.
+    #[doc(hidden)]
+    pub fn list_shared_rates(&self, most: usize) -> Vec<LineageId> {
+        let mut keys = Vec::new();
+        for (limit, base) in self.list_base_lineages(QuerySubject::new(None, None), Lane::Enforced, false) {
+            if limit.shape.calendar().is_some() && !limit.is_upstream_limit() {
+                continue;
+            }
+            if is_split(limit, &base) {
+                let split = self.derived.split_lineages(&self.lineages, &base, 0).take(most);
+                keys.extend(
+                    split.map(|(_, key)| LineageId::clone(key)).filter(|key| key.lane == Lane::Enforced),
+                );
+            }
+            if !is_split(limit, &base) || self.derived.find_lineage(&self.lineages, (&base).into()).is_some()
+            {
+                keys.push(base);
+            }
+        }
+        keys
+    }
+
     /// Like [`Book::quota`] for the subject of a request, but with at most one quota for each limit: the one for the
     /// request's route, model and region. So the work does not depend on how many accounts the subject has.
     pub fn quota_of_request(&self, request: &Request, at_ms: u64) -> Vec<QuotaLine> {

@@ -6,7 +6,7 @@ use crate::exact::Exact;
 use crate::ids::{RouteName, TenantId};
 use crate::labels::{Labels, LineageId};
 use crate::query::QuotaLine;
-use crate::record::{Freeze, FreezeScope, Lane};
+use crate::record::{Freeze, FreezeScope, Lane, Subject};
 
 impl Book {
     /// Returns the balances that `is_wanted` accepts, at max(book time, `at_ms`). Balances of dry runs (the shadow
@@ -44,6 +44,25 @@ impl Book {
             }
         }
         (found, None)
+    }
+
+    /// Passes each balance that an open reservation holds on to `visit`. Reads `most` rows from the index `from` on, and
+    /// returns the index to continue from.
+    #[doc(hidden)]
+    pub fn visit_holds(
+        &self,
+        from: u32,
+        most: u32,
+        mut visit: impl FnMut(&LineageId, &Subject),
+    ) -> Option<u32> {
+        let table_end = self.reservations.index_end();
+        let end = from.saturating_add(most).min(table_end);
+        for row in (from..end).filter_map(|row_index| self.reservations.find_open(row_index)) {
+            for lineage in row.hold.indexed_legs.iter().filter_map(|leg| self.lineages.find(leg.lineage)) {
+                visit(&lineage.key, &row.hold.subject);
+            }
+        }
+        (end < table_end).then_some(end)
     }
 
     /// The freezes of a tenant and of all later ones, by scope.

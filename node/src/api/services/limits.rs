@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use holdfast_ledger::capacity::ReserveOptions;
 use holdfast_ledger::command::Request as LedgerRequest;
 use holdfast_ledger::ids::{LimitId, TenantId};
 use holdfast_ledger::labels::{Labels, LineageId};
@@ -20,6 +21,7 @@ use tonic::{Request, Response, Status};
 
 use super::cursors::{read_subject, write_subject};
 use super::people::warning::warn_of_stopped_person;
+use super::stops::StopSearch;
 use crate::api::{Context, access, deadline, fields, pages};
 use crate::limits::{AMOUNTS_PER_LOOK, PAGE_BYTES_MAX};
 
@@ -219,13 +221,27 @@ impl LimitsService {
         labels.of_credential = self.cx.labels_to_read(Some((tenant, user)), &labels.of_credential)?;
         self.cx.wait_for_read_point(wire.stale, at).await?;
         let now_ms = self.cx.now_ms();
+        let stops = wire.lines.as_ref().map(|lines| StopSearch {
+            request: &described,
+            labels: &labels,
+            options: ReserveOptions {
+                other_names: other_names.clone(),
+                rate_tokens: wire.rate_tokens,
+                ..ReserveOptions::default()
+            },
+            lines,
+            waiting: self.cx.node.list_waiting(),
+            now_ms,
+        });
         self.cx.read_with_permissions(|permissions, book| {
             let revision = book.revision();
             let at_ms = now_ms.max(book.clock_ms());
             let generation = book.generation();
             match book.explain_named(&described, &other_names, wire.rate_tokens, &labels, now_ms) {
-                // A caller sees a limit that tenants share only if it leads their group, or sees all tenants.
                 Ok(mut explanation) => {
+                    let stop = stops
+                        .map_or(Ok(None), |stops| stops.complete(&mut explanation, permissions, book))?;
+                    // A caller sees a limit that tenants share only if it leads their group, or sees all tenants.
                     explanation.limits.retain(|limit| {
                         limit.lineage.tenant.is_some() || permissions.leads_group(&limit.lineage.labels())
                     });
@@ -242,6 +258,7 @@ impl LimitsService {
                         at_ms,
                         generation,
                         person_warning,
+                        stop,
                         ..(&explanation).into()
                     };
                     if let Err(refusal) = &explanation.decision {

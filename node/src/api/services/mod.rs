@@ -18,6 +18,7 @@ pub(super) mod quotas;
 pub(super) mod record;
 pub(super) mod registry;
 pub(super) mod search;
+mod stops;
 pub(super) mod tunnel;
 pub(super) mod upgrades;
 pub(super) mod usage;

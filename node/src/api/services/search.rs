@@ -61,6 +61,13 @@ impl v1::search_server::Search for SearchService {
         self.cx.answer(self.find_balances(request).await)
     }
 
+    async fn rates(
+        &self,
+        request: Request<v1::SearchRatesRequest>,
+    ) -> Result<Response<v1::SearchRatesResponse>, Status> {
+        self.cx.answer(self.cx.list_rates(request).await)
+    }
+
     async fn freezes(
         &self,
         request: Request<v1::SearchFreezesRequest>,

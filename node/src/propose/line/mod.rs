@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 
 use self::ask::Ask;
 use self::places::Places;
+pub(crate) use self::places::WaitingRequest;
 use crate::limits::line::PLACES_MAX;
 use crate::metrics::counters::LineFigures;
 
@@ -163,6 +164,10 @@ impl Lines {
 
     pub(crate) fn figures(&self, now_ms: u64) -> BTreeMap<LimitId, LineFigures> {
         self.change(now_ms, |places| places.figures())
+    }
+
+    pub(crate) fn list_waiting(&self, now_ms: u64) -> Vec<WaitingRequest> {
+        self.change(now_ms, |places| places.list_waiting())
     }
 
     pub(crate) fn count_places_in(&self, ceilings: &Ceilings) {

@@ -5,11 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use holdfast_ceiling::{Ceiling, Permit};
 use holdfast_ledger::ReservationId;
 use holdfast_ledger::capacity::{BalanceDemand, Demand, LineRefusal, Wait};
-use holdfast_ledger::ids::LimitId;
+use holdfast_ledger::ids::{LimitId, TenantId, UserId};
+use holdfast_ledger::labels::LineageId;
 
 use super::ask::{Ask, PlaceKey};
 use super::positions::{BalanceLines, Position, Standing};
@@ -18,6 +20,15 @@ use crate::limits::line::{
     PAUSE_MS_MAX, PAUSE_MS_MIN, REBUILD_MS,
 };
 use crate::metrics::counters::LineFigures;
+
+/// A request that waits for a balance.
+#[derive(Clone)]
+pub(crate) struct WaitingRequest {
+    pub(crate) balance: Arc<LineageId>,
+    pub(crate) tenant: TenantId,
+    pub(crate) user: Option<UserId>,
+    pub(crate) since_ms: u64,
+}
 
 struct Place {
     since_ms: u64,
@@ -32,9 +43,9 @@ struct Place {
     admitted: Option<ReservationId>,
     /// The reserve that is on its way to the book.
     proposed: Option<ReservationId>,
-    /// Set once the request was told to wait: the last limit that has stopped it, and the permit that counts it against
+    /// Set once the request was told to wait: the last balance that has stopped it, and the permit that counts it against
     /// the maximum number of places.
-    waited: Option<(LimitId, Permit)>,
+    waited: Option<(WaitingRequest, Permit)>,
     /// How the wait has ended, if no further ask comes.
     end_if_silent: WaitEnd,
 }
@@ -196,7 +207,13 @@ impl Places {
             return ask.refuse(balance, turn_in_ms);
         };
         let pause_ms = self.choose_pause_ms(&place, balance, now_ms);
-        place.waited = Some((balance.key.limit.clone(), permit));
+        let waiting = WaitingRequest {
+            balance: Arc::clone(&balance.key),
+            tenant: ask.reserve.request.tenant.clone(),
+            user: ask.reserve.request.user.clone(),
+            since_ms: place.since_ms,
+        };
+        place.waited = Some((waiting, permit));
         place.end_if_silent = WaitEnd::Lapsed;
         place.renew(&demand.balances, now_ms + pause_ms.min(left_ms) + LAPSE_MS);
         self.put(ask.key, place);
@@ -300,8 +317,23 @@ impl Places {
         for place in self.places.values() {
             let Some((stopping, _)) = &place.waited else { continue };
             let limits = place.standing.positions.iter().map(|position| &position.balance.limit);
-            for limit in BTreeSet::from_iter(limits.chain([stopping])) {
+            for limit in BTreeSet::from_iter(limits.chain([&stopping.balance.limit])) {
                 all.entry(limit.clone()).or_default().places += 1;
+            }
+        }
+        all
+    }
+
+    /// A place is listed at the balance that has stopped it last, and at each other line that has not called it yet.
+    pub(super) fn list_waiting(&self) -> Vec<WaitingRequest> {
+        let mut all = Vec::new();
+        for place in self.places.values() {
+            let Some((waiting, _)) = &place.waited else { continue };
+            all.push(waiting.clone());
+            for position in &place.standing.positions {
+                if position.balance != waiting.balance && !self.lines.is_called(position) {
+                    all.push(WaitingRequest { balance: Arc::clone(&position.balance), ..waiting.clone() });
+                }
             }
         }
         all
@@ -352,11 +384,11 @@ impl Places {
     }
 
     fn count_end(&mut self, place: &mut Place, end: WaitEnd) {
-        let Some((limit, _)) = place.waited.take() else { return };
+        let Some((waiting, _)) = place.waited.take() else { return };
         if self.ended.len() > LIMITS_COUNTED_MAX {
             self.ended.clear();
         }
-        let figures = self.ended.entry(limit).or_default();
+        let figures = self.ended.entry(waiting.balance.limit.clone()).or_default();
         match end {
             WaitEnd::Admitted => figures.admitted += 1,
             WaitEnd::Refused => figures.refused += 1,

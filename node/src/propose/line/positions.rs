@@ -100,6 +100,10 @@ impl BalanceLines {
         self.lines.get_mut(balance)
     }
 
+    pub(super) fn is_called(&self, position: &Position) -> bool {
+        self.lines.get(&position.balance).is_some_and(|line| line.is_called(position.ticket))
+    }
+
     /// Whether a request may meet a line.
     pub(super) fn may_stop(&self, request: &Request, is_at_upstream: bool) -> bool {
         let has = |scope: Scope| self.positions_by_scope.contains_key(&scope);

@@ -1,10 +1,12 @@
 //! The `UsageRecord` service. This folder also answers the calls of other services that read its rows: history,
-//! statements and traffic.
+//! statements, traffic and rates.
 
+mod activity;
 mod gaps;
 pub(crate) mod history;
 mod list;
 mod long;
+mod rates;
 mod reading;
 mod reverse;
 pub(super) mod statements;
@@ -83,6 +85,17 @@ impl v1::usage_record_server::UsageRecord for RecordService {
             long::report(&self.cx, request.get_ref())
         };
         self.cx.answer(report.await)
+    }
+
+    async fn activity(
+        &self,
+        request: Request<v1::ActivityRequest>,
+    ) -> Result<Response<v1::ActivityPage>, Status> {
+        let page = async {
+            self.wait_for_record(&request, request.get_ref().stale).await?;
+            activity::read_page(&self.cx, request.get_ref()).await
+        };
+        self.cx.answer(page.await)
     }
 
     async fn verify(

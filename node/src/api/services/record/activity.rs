@@ -1,0 +1,103 @@
+//! Counts requests, errors and refusals by minute or hour, and adds up their times. The node keeps nothing between two
+//! calls: the caller adds up the pages, so a refresh reads only the new rows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use holdfast_proto::usage::read_row;
+use holdfast_proto::v1::UsageKind;
+use holdfast_proto::{Failure, v1};
+
+use super::reading::Selection;
+use crate::api::Context;
+use crate::limits::{USAGE_PAGE_ROWS_MAX, USAGE_PAGE_TIME};
+use crate::usage::{Needle, Scan};
+
+const MINUTE_MS: u64 = 60_000;
+
+pub(super) async fn read_page(
+    cx: &Arc<Context>,
+    wire: &v1::ActivityRequest,
+) -> Result<v1::ActivityPage, Failure> {
+    let Selection { from_ms, until_ms, selector, tenant } = Selection::new(cx, wire.selection.as_ref())?;
+    let v1::ActivityRequest { hourly, by_model, after, .. } = *wire;
+    let interval_ms = if hourly { 60 * MINUTE_MS } else { MINUTE_MS };
+    cx.read_record(tenant.as_ref(), move |cx, reader| {
+        let numbers = reader.kept_between(from_ms, until_ms)?;
+        let start = after.saturating_add(1).clamp(numbers.start, numbers.end);
+        let mut scan = Scan::of(start..numbers.end, Needle::of(&selector));
+        let mut intervals: BTreeMap<(u64, String), v1::ActivityInterval> = BTreeMap::new();
+        let mut visit = |number, bytes: &[u8]| {
+            let row = read_row(bytes, number, false)?;
+            if (is_request(&row) || is_refusal(&row)) && selector.admits(&row) {
+                let model = if by_model { find_model(&row).to_owned() } else { String::new() };
+                add_row(intervals.entry((row.at_ms - row.at_ms % interval_ms, model)).or_default(), &row);
+            }
+            Ok(intervals.len() < USAGE_PAGE_ROWS_MAX)
+        };
+        let began = Instant::now();
+        while reader.step(&mut scan, &mut visit)? && began.elapsed() < USAGE_PAGE_TIME {}
+
+        let named = intervals.into_iter().map(|((start_ms, model), sums)| v1::ActivityInterval {
+            start_ms,
+            model,
+            ..sums
+        });
+        Ok(v1::ActivityPage {
+            at_ms: cx.now_ms(),
+            intervals: named.collect(),
+            // A member that is behind must not move the cursor back, or its caller would count rows twice.
+            last: after.max(scan.numbers.start - 1),
+            rows_left: scan.numbers.end - scan.numbers.start,
+            first_at_ms: reader.first_from(0)?.map_or(0, |row| row.at_ms),
+        })
+    })
+    .await
+}
+
+/// Whether a row is the first booking of a request.
+pub(super) fn is_request(row: &v1::UsageRow) -> bool {
+    use UsageKind::{Estimate, OpenRun, Report, Resolution, Settlement, ShardRun};
+    let is_booking = matches!(row.kind(), Settlement | Estimate | Report | Resolution | ShardRun | OpenRun);
+    // A reservation that was given up without an error, for example to wait again, is followed by another one.
+    is_booking && (has_failed(row) || !has_mark(row, "passed_on"))
+}
+
+fn is_refusal(row: &v1::UsageRow) -> bool {
+    row.kind() == UsageKind::Refusals && !row.shadow
+}
+
+fn has_mark(row: &v1::UsageRow, mark: &str) -> bool {
+    row.details.as_ref().is_some_and(|details| details.marks.iter().any(|known| known == mark))
+}
+
+fn has_failed(row: &v1::UsageRow) -> bool {
+    row.details.as_ref().is_some_and(|details| details.status >= 400) || has_mark(row, "failed")
+}
+
+fn find_model(row: &v1::UsageRow) -> &str {
+    row.details.as_ref().filter(|_| row.model.is_empty()).map_or(&row.model, |details| &details.model)
+}
+
+fn add_row(interval: &mut v1::ActivityInterval, row: &v1::UsageRow) {
+    if is_refusal(row) {
+        interval.refusals = interval.refusals.saturating_add(row.refused);
+        return;
+    }
+    interval.requests += 1;
+    interval.errors += u64::from(has_failed(row));
+    if row.waited_ms() > 0 {
+        add_duration(interval.waited.get_or_insert_default(), row.waited_ms());
+    }
+    // An operator may resolve a request days after it ran.
+    if let Some(duration_ms) = row.duration_ms().filter(|_| row.kind() != UsageKind::Resolution) {
+        add_duration(interval.ran.get_or_insert_default(), duration_ms);
+    }
+}
+
+fn add_duration(durations: &mut v1::Durations, duration_ms: u64) {
+    durations.count += 1;
+    durations.sum_ms = durations.sum_ms.saturating_add(duration_ms);
+    durations.longest_ms = durations.longest_ms.max(duration_ms);
+}

@@ -1,0 +1,242 @@
+//! Lists the shared rates, the quotas of providers and the lines, each with the tenants that use it. Waiting requests come
+//! from the leader's lines, running ones from the book, and ended ones from the usage record.
+//!
+//! A caller counts only the requests that it may see. Of a balance that it may not see, it learns only while it waits there.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_ledger::Book;
+use holdfast_ledger::ids::{TenantId, UserId};
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::plan::{Plan, PlanExtension};
+use holdfast_proto::usage::{Selector, is, read_row};
+use holdfast_proto::{Failure, v1};
+use tonic::Request;
+
+use super::activity::is_request;
+use super::reading::Selection;
+use crate::api::access::{self, Caller, Permissions};
+use crate::api::{Context, deadline, fields};
+use crate::limits::TOP_SLOTS_PER_LOOK;
+use crate::limits::line::{RATE_ROWS_MAX, RATE_TENANTS_MAX, RATE_WINDOW_MS, RATES_LISTED_MAX};
+use crate::usage::{Reader, RowsError, Scan};
+
+/// The figures of one balance, by tenant.
+type Parts = BTreeMap<String, v1::RateUse>;
+
+/// A list while its figures are collected.
+struct RateList {
+    caller: Option<Arc<Caller>>,
+    only_tenant: Option<TenantId>,
+    at_ms: u64,
+}
+
+impl Context {
+    pub(in crate::api) async fn list_rates(
+        self: &Arc<Self>,
+        request: Request<v1::SearchRatesRequest>,
+    ) -> Result<v1::SearchRatesResponse, Failure> {
+        let at = deadline::for_call(request.metadata(), self.bounds.deadline)?;
+        let only_tenant: Option<TenantId> =
+            fields::parse_optional_name("tenant", request.get_ref().tenant.as_deref())?;
+        let filters = Vec::from_iter(only_tenant.iter().map(|tenant| is("tenant", [tenant.as_str()])));
+        let selection = Selection::new(self, Some(&v1::UsageSelection { filters, ..Default::default() }))?;
+        let Selection { selector, tenant, .. } = selection;
+        self.wait_for_read_point(false, at).await?;
+        let caller = access::caller();
+        self.read_record(tenant.as_ref(), move |cx, reader| {
+            let list = RateList { caller, only_tenant, at_ms: cx.now_ms() };
+            Ok(list.collect(cx, reader, &selector)?)
+        })
+        .await
+    }
+}
+
+impl RateList {
+    fn collect(
+        &self,
+        cx: &Context,
+        reader: &mut Reader<'_>,
+        selector: &Selector,
+    ) -> Result<v1::SearchRatesResponse, RowsError> {
+        let mut balances = self.count_waiting(cx);
+        let plan = self.read(cx, |permissions, book| {
+            for key in book.list_shared_rates(RATES_LISTED_MAX) {
+                if sees_balance(permissions, &key) {
+                    balances.entry(Arc::new(key)).or_default();
+                }
+            }
+            Some((Arc::clone(&book.plan()?.plan), Arc::clone(book.plan_extension()?)))
+        });
+        let mut answer =
+            v1::SearchRatesResponse { at_ms: self.at_ms, window_ms: RATE_WINDOW_MS, rates: Vec::new() };
+        let Some((plan, extension)) = plan.filter(|_| !balances.is_empty()) else { return Ok(answer) };
+
+        // Keeps the longest lines, and then the fullest balances.
+        let mut rates = Vec::from_iter(
+            balances.keys().filter_map(|key| Some((Arc::clone(key), self.describe(cx, key)?))),
+        );
+        rates.sort_by_cached_key(|(key, rate)| {
+            Reverse((add_up(&balances[key]).waiting, rate.quota.as_ref().map(|quota| quota.ratio_ppm)))
+        });
+        for (key, _) in rates.drain(rates.len().min(RATES_LISTED_MAX)..) {
+            balances.remove(&key);
+        }
+
+        self.count_running(cx, &mut balances);
+        answer.window_ms = self.visit_recent_requests(reader, selector, |row| {
+            for (_, parts) in balances.iter_mut().filter(|(key, _)| has_used(row, key, &plan, &extension)) {
+                let part = parts.entry(row.tenant.clone()).or_default();
+                part.ended += 1;
+                part.tokens = part.tokens.saturating_add(count_tokens(row));
+            }
+        })?;
+        for (key, rate) in rates {
+            let parts = balances.remove(&key).unwrap_or_default();
+            if self.only_tenant.is_none() || !parts.is_empty() {
+                answer.rates.push(v1::Rate {
+                    total: Some(add_up(&parts)),
+                    tenants: list_largest(parts),
+                    ..rate
+                });
+            }
+        }
+        Ok(answer)
+    }
+
+    fn read<T>(&self, cx: &Context, read: impl FnOnce(Permissions<'_>, &Book) -> T) -> T {
+        cx.replica().read(|book| read(Permissions::new(self.caller.as_deref(), book), book))
+    }
+
+    fn counts(&self, permissions: Permissions<'_>, tenant: &TenantId, user: Option<&UserId>) -> bool {
+        self.only_tenant.as_ref().is_none_or(|only| only == tenant) && permissions.sees(tenant, user)
+    }
+
+    fn describe(&self, cx: &Context, key: &Arc<LineageId>) -> Option<v1::Rate> {
+        self.read(cx, |permissions, book| {
+            let mut quota = v1::QuotaLine::from(&book.explain_balance(key, None, self.at_ms)?.line);
+            quota.apply_wording(book.wording());
+            Some(v1::Rate {
+                subject: Some(key.as_ref().into()),
+                quota: sees_balance(permissions, key).then_some(quota),
+                is_quota: book.plan()?.plan.limit(&key.limit)?.is_upstream_limit(),
+                wait_max_ms: book.plan_extension()?.wait_max_ms(&key.limit).unwrap_or(0),
+                ..Default::default()
+            })
+        })
+    }
+
+    fn count_waiting(&self, cx: &Context) -> BTreeMap<Arc<LineageId>, Parts> {
+        let mut waiting = cx.node.list_waiting();
+        self.read(cx, |permissions, _| {
+            waiting.retain(|request| self.counts(permissions, &request.tenant, request.user.as_ref()));
+        });
+        let mut balances: BTreeMap<_, Parts> = BTreeMap::new();
+        for request in waiting {
+            let part =
+                balances.entry(request.balance).or_default().entry(request.tenant.to_string()).or_default();
+            part.waiting += 1;
+            part.longest_wait_ms = part.longest_wait_ms.max(self.at_ms.saturating_sub(request.since_ms));
+        }
+        balances
+    }
+
+    fn count_running(&self, cx: &Context, balances: &mut BTreeMap<Arc<LineageId>, Parts>) {
+        let mut next = Some(0);
+        while let Some(from) = next {
+            next = self.read(cx, |permissions, book| {
+                book.visit_holds(from, TOP_SLOTS_PER_LOOK, |key, subject| {
+                    if let Some(parts) = balances.get_mut(key)
+                        && self.counts(permissions, &subject.tenant, subject.user.as_ref())
+                    {
+                        parts.entry(subject.tenant.to_string()).or_default().running += 1;
+                    }
+                })
+            });
+        }
+    }
+
+    /// Returns the time that the rows cover, ms.
+    fn visit_recent_requests(
+        &self,
+        reader: &mut Reader<'_>,
+        selector: &Selector,
+        mut visit: impl FnMut(&v1::UsageRow),
+    ) -> Result<u64, RowsError> {
+        let numbers = reader.kept_between(self.at_ms.saturating_sub(RATE_WINDOW_MS), 0)?;
+        let start = numbers.start.max(numbers.end.saturating_sub(RATE_ROWS_MAX));
+        let mut scan = Scan { newest_first: true, ..Scan::of(start..numbers.end, Vec::new()) };
+        let mut oldest_ms = self.at_ms;
+        loop {
+            let step = reader.step(&mut scan, |number, bytes| {
+                let row = read_row(bytes, number, true)?;
+                oldest_ms = row.at_ms;
+                if is_request(&row) && selector.admits(&row) {
+                    visit(&row);
+                }
+                Ok(true)
+            });
+            match step {
+                Ok(true) => {}
+                Ok(false) if start == numbers.start => return Ok(RATE_WINDOW_MS),
+                // A new leader may still be copying rows, and no other member has the lines.
+                Ok(false) | Err(RowsError::Lacks(_)) => return Ok(self.at_ms.saturating_sub(oldest_ms)),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+fn sees_balance(permissions: Permissions<'_>, key: &LineageId) -> bool {
+    match &key.tenant {
+        Some(tenant) => permissions.sees(tenant, key.user.as_ref()),
+        None => permissions.leads_group(&key.labels()),
+    }
+}
+
+/// Whether the request of a row has counted on a balance. An attempt has no row, so for a quota the row's upstream decides.
+fn has_used(row: &v1::UsageRow, key: &LineageId, plan: &Plan, extension: &PlanExtension) -> bool {
+    let (upstream, answered_model) =
+        row.details.as_ref().map_or(("", ""), |details| (details.upstream.as_str(), details.model.as_str()));
+    let models = [row.model.as_str(), answered_model];
+    let [route, model, region] = key.built_in();
+    let has_label = |(name, value)| row.labels.iter().any(|label| label.name == name && label.value == value);
+    let has_names = key.tenant.as_ref().is_none_or(|tenant| tenant.as_str() == row.tenant)
+        && key.user.as_ref().is_none_or(|user| user.as_str() == row.user)
+        && route.is_none_or(|route| route == row.route)
+        && model.is_none_or(|model| models.contains(&model))
+        && region.is_none_or(|region| region == row.region)
+        && key.each_label().all(has_label);
+    let has_leg =
+        || row.receipt.iter().flat_map(|receipt| &receipt.legs).any(|leg| leg.limit == key.limit.as_str());
+    let is_quota_of = |model| {
+        extension.upstream_limits(plan, upstream, Some(model)).any(|(limit, _)| limit.id == key.limit)
+    };
+    has_names && (has_leg() || (!upstream.is_empty() && models.into_iter().any(is_quota_of)))
+}
+
+fn count_tokens(row: &v1::UsageRow) -> u64 {
+    let mut amounts = row.used.iter().flat_map(|used| &used.amounts);
+    amounts.find(|used| used.unit() == v1::Unit::Tokens).map_or(0, |used| used.amount)
+}
+
+fn add_up(parts: &Parts) -> v1::RateUse {
+    let mut total = v1::RateUse::default();
+    for part in parts.values() {
+        total.waiting += part.waiting;
+        total.longest_wait_ms = total.longest_wait_ms.max(part.longest_wait_ms);
+        total.running += part.running;
+        total.ended += part.ended;
+        total.tokens = total.tokens.saturating_add(part.tokens);
+    }
+    total
+}
+
+fn list_largest(parts: Parts) -> Vec<v1::RateUse> {
+    let mut largest = Vec::from_iter(parts.into_iter().map(|(tenant, part)| v1::RateUse { tenant, ..part }));
+    largest.sort_by_key(|part| Reverse(part.waiting + part.running + part.ended));
+    largest.truncate(RATE_TENANTS_MAX);
+    largest
+}

@@ -1,0 +1,105 @@
+//! Adds to an explanation the quotas of providers, and the line or quota at which the request would stop. It asks the book
+//! for the same demand as the lines do, but takes no place.
+
+use std::sync::Arc;
+
+use holdfast_ledger::capacity::{BalanceDemand, ReserveOptions, UpstreamAttempt};
+use holdfast_ledger::command::{Request, Reserve, Sender};
+use holdfast_ledger::labels::{Explanation, SentLabels};
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::{Book, Command, ReservationId};
+use holdfast_proto::convert::commands::decode_attempt;
+use holdfast_proto::{FieldError, v1};
+
+use crate::api::access::Permissions;
+use crate::limits::line::ATTEMPTS_EXPLAINED_MAX;
+use crate::propose::line::WaitingRequest;
+
+/// A request that is explained, and the lines that it would meet.
+pub(super) struct StopSearch<'a> {
+    pub(super) request: &'a Request,
+    pub(super) labels: &'a SentLabels,
+    pub(super) options: ReserveOptions,
+    pub(super) lines: &'a v1::ExplainLines,
+    pub(super) waiting: Vec<WaitingRequest>,
+    pub(super) now_ms: u64,
+}
+
+impl StopSearch<'_> {
+    pub(super) fn complete(
+        &self,
+        explanation: &mut Explanation,
+        permissions: Permissions<'_>,
+        book: &Book,
+    ) -> Result<Option<v1::ExplainedStop>, FieldError> {
+        if self.lines.attempts.len() > ATTEMPTS_EXPLAINED_MAX {
+            return Err(FieldError::new(
+                "lines.attempts",
+                format!("has more than {ATTEMPTS_EXPLAINED_MAX} entries"),
+            ));
+        }
+        let mut at_quotas = Vec::new();
+        for attempt in &self.lines.attempts {
+            let mut quotas = self.list_balances(book, Some(decode_attempt(attempt)?));
+            quotas.retain(|balance| balance.is_quota);
+            for quota in &quotas {
+                self.add_quota(explanation, book, quota);
+            }
+            at_quotas.push(self.find_stopping(quotas).map(|quota| (quota, Some(attempt.upstream.clone()))));
+        }
+        // One upstream with room is enough. Otherwise the request waits if any quota lets it.
+        let at_quotas: Vec<_> = at_quotas.into_iter().collect::<Option<_>>().unwrap_or_default();
+        let at_quota = at_quotas.into_iter().min_by_key(|(quota, _)| quota.wait_max_ms == 0);
+        let at_own_limit = self.find_stopping(self.list_balances(book, None)).map(|balance| (balance, None));
+        let Some((balance, upstream)) = at_own_limit.or(at_quota) else { return Ok(None) };
+
+        let is_certain = upstream.is_none() || self.lines.is_complete;
+        if is_certain && explanation.decision.is_ok() && explanation.lane == Lane::Enforced {
+            explanation.decision = Err(balance.refusal.clone());
+        }
+        let visible = self.waiting.iter().filter(|other| {
+            other.balance == balance.key && permissions.sees(&other.tenant, other.user.as_ref())
+        });
+        let waits_ms = Vec::from_iter(visible.map(|other| self.now_ms.saturating_sub(other.since_ms)));
+        Ok(Some(v1::ExplainedStop {
+            limit: balance.key.limit.to_string(),
+            upstream,
+            wait_max_ms: balance.wait_max_ms,
+            waiting: waits_ms.len() as u64,
+            longest_wait_ms: waits_ms.into_iter().max().unwrap_or(0),
+        }))
+    }
+
+    /// Empty if the book refuses the request, and waiting cannot change that.
+    fn list_balances(&self, book: &Book, next_attempt: Option<Box<UpstreamAttempt>>) -> Vec<BalanceDemand> {
+        let reserve = Reserve {
+            id: ReservationId::from_parts(self.now_ms.max(book.clock_ms()), 0),
+            attempt: 1,
+            request: self.request.clone(),
+            request_digest: self.request.digest(),
+            key: None,
+        };
+        let command = Command::Reserve(reserve)
+            .with_labels(self.labels.clone())
+            .with_options(Some(Arc::new(ReserveOptions { next_attempt, ..self.options.clone() })))
+            .sent_by(Some(&Sender::Gateway));
+        book.demand(&command, self.now_ms).map(|demand| demand.balances).unwrap_or_default()
+    }
+
+    fn find_stopping(&self, balances: Vec<BalanceDemand>) -> Option<BalanceDemand> {
+        balances.into_iter().find(|balance| {
+            balance.is_short
+                || (balance.keeps_order && self.waiting.iter().any(|other| other.balance == balance.key))
+        })
+    }
+
+    fn add_quota(&self, explanation: &mut Explanation, book: &Book, quota: &BalanceDemand) {
+        explanation.skipped.retain(|(limit, _)| *limit != quota.key.limit);
+        if explanation.limits.iter().all(|limit| limit.lineage != *quota.key) {
+            // The widest limits come first.
+            explanation
+                .limits
+                .splice(..0, book.explain_balance(&quota.key, Some(quota.cost.max(1)), self.now_ms));
+        }
+    }
+}
