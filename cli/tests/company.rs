@@ -3,10 +3,11 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
+use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::common::{Answer, TIMEOUT, http, program};
+use crate::common::{Answer, TIMEOUT, http, node, program};
 
 /// A demo with traffic. It stops when this is dropped.
 struct Demo {
@@ -35,6 +36,21 @@ impl Demo {
             let line = self.lines.recv_timeout(3 * TIMEOUT);
             self.said
                 .push(line.unwrap_or_else(|_| panic!("no line with {parts:?}:\n{}", self.said.join("\n"))));
+        }
+    }
+
+    fn wait_for_jobs_in_line(&mut self) {
+        let console = self.line(&["The console: "]);
+        let gateway = console.split('/').nth(2).unwrap();
+        let began = Instant::now();
+        loop {
+            let found = http::send(gateway, "GET", "/api/admin/rates", &[], "").document();
+            let rate = &found["rates"][0];
+            if rate["is_quota"] == true && rate["tenants"][1]["waiting"].as_u64() > Some(0) {
+                return;
+            }
+            assert!(began.elapsed() < TIMEOUT, "no two teams wait for a quota: {found}");
+            node::pause(began);
         }
     }
 
@@ -91,6 +107,7 @@ fn a_key_a_run_and_a_department_reach_their_limits_and_the_suggested_commands_wo
         let shown = demo.follow(command);
         assert!(parts.iter().all(|part| shown.contains(part)), "{command}: {shown}");
     }
+    demo.wait_for_jobs_in_line();
     // Forgets the lines so far: a request that failed on a busy machine is also followed by "admitted again".
     demo.said.retain(|line| !line.contains("admitted again"));
     demo.follow("limit set run-cap \"50 USD\"");

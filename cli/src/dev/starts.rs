@@ -10,6 +10,7 @@ use holdfast_node::config::{Listen, Member, NodeConfig};
 use super::certificates::Identities;
 use super::fleet::ChildCommand;
 use super::layout::{CLUSTER_ID, Layout, NodeLayout, write_atomically};
+use super::line::UPSTREAM;
 use crate::failure::{Failure, Outcome};
 
 /// How long the gateway's requests may continue when it is stopped, in ms. Must be less than `fleet::STOP_TIMEOUT`.
@@ -36,6 +37,8 @@ impl Layout {
             // Accepts any tenant from callers on this machine, without keys.
             dev_identity: true,
             upstream: Upstream {
+                // A quota matches only an upstream with a name.
+                name: if self.has_demo_data { UPSTREAM.to_owned() } else { String::new() },
                 url: format!("http://{}", self.upstream()),
                 dialect: Dialect::Both,
                 ..Upstream::default()

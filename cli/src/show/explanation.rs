@@ -19,6 +19,8 @@ pub fn explanation_text(answer: &v1::ExplainResponse, money: &Money) -> String {
         let amount = |amount| money.amount(balance.unit, amount);
         let unlimited = || "unlimited".to_owned();
         let reset_ms = balance.reset_at_ms.filter(|at_ms| *at_ms > answer.at_ms);
+        let is_waited_for =
+            answer.stop.as_ref().is_some_and(|stop| stop.wait_max_ms > 0 && stop.limit == subject.limit);
         rows.add([
             subject.limit.clone(),
             owner_text(&subject),
@@ -29,6 +31,7 @@ pub fn explanation_text(answer: &v1::ExplainResponse, money: &Money) -> String {
             reset_ms.map(|at_ms| format!("in {}", format_duration(at_ms - answer.at_ms))).unwrap_or_default(),
             // `refuses` is the number of a reason, or 0 if the limit does not refuse.
             match (limit.refuses, limit.asked) {
+                _ if is_waited_for => "WAITS".to_owned(),
                 (0, Some(_)) => "fits".to_owned(),
                 (0, None) => "not asked".to_owned(),
                 (why, _) => format!("REFUSES: {}", reason(why)),
@@ -71,15 +74,37 @@ fn source_text(limit: &v1::ExplainedLimit, subject: &v1::LimitSubject) -> String
     }
 }
 
+fn stop_text(stop: &v1::ExplainedStop) -> String {
+    let limit = match &stop.upstream {
+        Some(upstream) => format!("quota {} of the upstream {}", stop.limit, name(upstream)),
+        None => format!("limit {}", stop.limit),
+    };
+    if stop.wait_max_ms == 0 {
+        return format!("The {limit} is full.\n");
+    }
+    let line = match stop.waiting {
+        0 => String::new(),
+        count => format!(" In line now: {count}, the first for {}.", format_duration(stop.longest_wait_ms)),
+    };
+    format!(
+        "The request would wait for the {limit}, for at most {}.{line}\n",
+        format_duration(stop.wait_max_ms)
+    )
+}
+
 fn decision_text(answer: &v1::ExplainResponse) -> String {
-    let mut text = match (&answer.decision, explained_refusal(answer)) {
+    let mut text = answer.stop.as_ref().map(stop_text).unwrap_or_default();
+    let may_wait = answer.stop.as_ref().is_some_and(|stop| stop.wait_max_ms > 0);
+    text += &match (&answer.decision, explained_refusal(answer)) {
         (Some(Decision::Admitted(tier_number)), _) => {
-            format!("The request would be admitted, with the tier {}.\n", tier(*tier_number))
+            let request = if answer.stop.is_some() { "At another upstream, it" } else { "The request" };
+            format!("{request} would be admitted, with the tier {}.\n", tier(*tier_number))
         }
         (_, Some(Failure { reason, message, facts })) => {
             let wait =
                 facts.retry_after_ms.map(|ms| format!("It can be tried again in {}.\n", format_duration(ms)));
-            format!("The request would be refused ({reason}): {message}\n{}", wait.unwrap_or_default())
+            let request = if may_wait { "A request that does not wait" } else { "The request" };
+            format!("{request} would be refused ({reason}): {message}\n{}", wait.unwrap_or_default())
         }
         _ => String::new(),
     };

@@ -8,6 +8,7 @@ mod money;
 mod plan_diff;
 mod plan_status;
 mod quota;
+mod rates;
 mod receipt;
 mod request;
 mod subject;
@@ -25,6 +26,7 @@ pub use money::{Money, format_signed, signed_amount, signed_money};
 pub use plan_diff::{changes_text, losses_text};
 pub use plan_status::{NO_PLAN_TEXT, plan_status_text};
 pub use quota::quota_text;
+pub use rates::rates_text;
 pub use receipt::{amounts_text, receipt_text, receipt_units};
 pub use request::request_text;
 pub use subject::{

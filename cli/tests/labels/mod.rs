@@ -3,6 +3,7 @@
 mod amounts;
 mod explain;
 mod keys;
+mod lines;
 mod subjects;
 mod tenants;
 mod twins;

@@ -32,6 +32,25 @@ fn assert_clean(dev: &Dev) {
     }
 }
 
+fn assert_last_hour_is_busy(gateway: &str) {
+    let from = jiff::Timestamp::from_second(jiff::Timestamp::now().as_second() - 3_600).unwrap();
+    let mut minutes = Vec::new();
+    let mut after = json!(0);
+    loop {
+        let path = format!("/api/admin/usage/activity?from={from}&after={after}");
+        let page = http::send(gateway, "GET", &path, &[], "").document();
+        minutes.extend_from_slice(page["intervals"].as_array().unwrap());
+        after = page["last"].clone();
+        if page["rows_left"] == 0 {
+            break;
+        }
+    }
+    assert!(minutes.len() >= 50, "{minutes:?}");
+    for figure in ["/errors", "/refusals", "/waited/sum_ms", "/ran/sum_ms"] {
+        assert!(minutes.iter().any(|minute| minute.pointer(figure).unwrap().as_u64() > Some(0)), "{figure}");
+    }
+}
+
 #[test]
 fn all_members_begin_with_the_same_past_and_keep_it() {
     let folder = tempfile::tempdir().unwrap();
@@ -45,13 +64,16 @@ fn all_members_begin_with_the_same_past_and_keep_it() {
     assert_clean(&dev);
     assert!((10..=11).contains(&names(&dev, "day").len()));
     assert_eq!(json!(names(&dev, "department")), json!(["engineering", "research", "sales"]));
-    assert_eq!(names(&dev, "model").len(), 6);
+    assert_eq!(names(&dev, "model").len(), 7);
     assert!(names(&dev, "limit").contains("run-cap") && names(&dev, "reason").contains("frozen"));
     // The plan has settled a request that was never answered.
     let lost = dev
         .ask(&["usage", "list", "--key", "code-review", "--where", "kind=estimate", "--since", "4h"])
         .document();
     assert_eq!(lost["rows"].as_array().unwrap().len(), 1, "{lost}");
+
+    let gateway = dev.ready["gateway"]["addr"].as_str().unwrap();
+    assert_last_hour_is_busy(gateway);
 
     let before = report(&dev, "tenant");
     assert_eq!(dev.stop(), Some(0));

@@ -33,6 +33,8 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
     ("getStanding", "GET /standing?tenant=$T&user=$U", "", OWN),
     ("getStanding", "GET /standing?tenant=$T&label=key=$ID", "", OWN_OF_PEOPLE),
     ("listBalances", "GET /balances?tenant=$T", "", LED),
+    ("listRates", "GET /rates", "", &["CMLGWOP"]),
+    ("getActivity", "GET /usage/activity?tenant=$T&user=$U >intervals", "", OWN),
     ("listBalances", "GET /balances", "", &["LGOP"]),
     (
         "explain",

@@ -9,7 +9,7 @@ const imported = (name) => {
   const text = readFileSync(new URL(`../../src/api/console/assets/text/${name}`, import.meta.url));
   return import(`data:text/javascript;base64,${text.toString("base64")}`);
 };
-const { exactMoney, money, percent, price } = await imported("amounts.js");
+const { exactMoney, formatPrices, formatSums, money, percent, price } = await imported("amounts.js");
 const { toCsv } = await imported("csv.js");
 const { hunks, merge, patched } = await imported("lines.js");
 
@@ -17,6 +17,20 @@ const { hunks, merge, patched } = await imported("lines.js");
 function seeded(seed) {
   return (bound) => (seed = (seed * 48271) % 2147483647) % bound;
 }
+
+test("a column of money has one number of places, and only nothing looks like zero", () => {
+  for (const [format, values, wanted] of [
+    [formatSums, [370_000, 11_385, 4_999, 0, -1, -15_000], ["$0.37", "$0.01", "<$0.01", "$0.00", ">-$0.01", "-$0.02"]],
+    [formatSums, [11_385, 50_000, 0], ["$0.011385", "$0.050000", "$0.000000"]],
+    [formatPrices, ["3", "0.075000", "1200.5"], ["$3.000", "$0.075", "$1,200.500"]],
+  ]) {
+    assert.deepEqual(format(values.map((value) => ({ value, currency: "USD" }))), wanted);
+  }
+});
+
+test("a refund stays a number in a spreadsheet", () => {
+  assert.equal(toCsv([["-1", { digits: "-1.50" }]]), "'-1,-1.50\r\n");
+});
 
 test("money is rounded to the cent only from ten cents on", () => {
   for (const [micros, currency, wanted] of [

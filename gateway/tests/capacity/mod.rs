@@ -5,6 +5,7 @@ mod failover;
 mod guide;
 mod legacy_wait;
 mod lines;
+mod now;
 mod one_wait;
 mod order;
 mod providers;

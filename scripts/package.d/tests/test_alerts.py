@@ -18,8 +18,8 @@ RULES, DASHBOARD = pathlib.Path("scripts/ops/alerts.yaml"), pathlib.Path("script
 PROMETHEUS = "http://127.0.0.1:9090"
 JOBS = {"holdfast": [f"127.0.0.1:{port}" for port in (8121, 8122, 8123)], "holdfast-gateway": ["127.0.0.1:8080"]}
 VARIABLES = {"$nodes": "holdfast", "$gateways": "holdfast-gateway", "$__rate_interval": "10s"}
-# Series of these appear when there is something to count, with several upstreams, and after a backup.
-MAY_BE_EMPTY = {"Without a decision", "Attempts at upstreams", "Age of the last backup"}
+# Series of these appear when there is something to count, and after a backup.
+MAY_BE_EMPTY = {"Without a decision", "Decisions of quotas", "Age of the last backup"}
 # Tests of nodes and gateways compare these pages with what they export.
 PAGES = [pathlib.Path("docs/reference/metrics.md")]
 
@@ -57,7 +57,7 @@ def running(program, tools, folder):
     (folder / "prometheus.yaml").write_text(yaml.safe_dump(settings))
     command = [tools / "prometheus", f"--config.file={folder}/prometheus.yaml", f"--storage.tsdb.path={folder}/series",
                "--web.listen-address=127.0.0.1:9090", "--log.level=error"]
-    dev = [program, "dev", "--port-base", "8080", "--data", folder / "cluster"]
+    dev = [program, "dev", "--port-base", "8080", "--days", "1", "--data", folder / "cluster"]
     cluster = subprocess.Popen(dev, stdout=subprocess.DEVNULL, env=os.environ | PATIENT)
     prometheus = subprocess.Popen(command)
     try:

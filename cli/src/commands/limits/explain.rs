@@ -7,11 +7,13 @@ use std::sync::Arc;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::tools::misplaced_keys::check_model_is_no_key;
 use holdfast_client::{Client, ErrorReason, Key, SentLabels, Unit, v1};
-use holdfast_gateway::forecast::{Reserver, describe_other_decision, predict_default_rate_tokens};
+use holdfast_gateway::forecast::{
+    Reserver, describe_other_decision, predict_default_attempts, predict_default_rate_tokens,
+};
 use holdfast_gateway::review::if_there;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;
-use holdfast_ledger::ids::{CredentialId, ModelName, RegionName, RouteName, TenantId, UserId};
+use holdfast_ledger::ids::{CredentialId, ModelName, RegionName, RouteName, TenantId, UpstreamName, UserId};
 use holdfast_ledger::plan::Plan;
 use holdfast_proto::json;
 use holdfast_proto::v1::explain_response::Decision;
@@ -34,7 +36,7 @@ const EXAMPLES: &str = "Examples:
 The exit code is 0 also if the request would be refused.";
 
 /// Aliases and upstreams are in the gateways' configuration, which the ledger does not have.
-const NO_ALIASES: &str = "This command knows no aliases and no upstreams. The console and the admin API's `POST /explain` check them too.";
+const NO_ALIASES: &str = "This command knows no aliases, nor which upstreams have a model. The console and the admin API's `POST /explain` check them too.";
 
 /// Options of `explain`.
 #[derive(Debug, clap::Args)]
@@ -60,6 +62,9 @@ pub struct Args {
     /// The region that serves the request
     #[arg(long)]
     region: Option<RegionName>,
+    /// Decide as if only this upstream had the model [default: show the quotas of all upstreams that the plan names]
+    #[arg(long, value_name = "NAME", requires = "model")]
+    upstream: Option<UpstreamName>,
     #[command(flatten)]
     labels: LabelArgs,
     /// Amount of a unit, for example tokens=1200; may be repeated. requests and slots are 1 by default, and micros are the price of
@@ -91,7 +96,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let parse_amounts = |parts| parse::amounts(parts, plan.currency.as_deref()).map_err(Failure::usage);
     let amounts = parse_amounts(&args.amounts)?;
     let minimum = parse_amounts(&args.minimum)?;
-    let Args { route, region, prompt_tokens, .. } = args;
+    let Args { route, region, prompt_tokens, upstream, .. } = args;
     let mut request = NamedRequest::from(Request {
         tenant,
         user,
@@ -107,7 +112,22 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let notes = Vec::from_iter(request.model.is_some().then(|| NO_ALIASES.to_owned()));
     let price_note = add_money(&policy, &mut request, prompt_tokens)?;
     let client = client.with_labels(labels_by_source).with_other_names(&request.other_names);
-    let answer = client.explain(&request.plain.clone().into()).await;
+    let lines = v1::ExplainLines {
+        attempts: predict_default_attempts(
+            &policy,
+            &request,
+            prompt_tokens,
+            upstream.as_ref().map(UpstreamName::as_str),
+        ),
+        is_complete: upstream.is_some(),
+    };
+    if let Some(upstream) = upstream.filter(|_| lines.attempts.is_empty()) {
+        warnings.push(format!(
+            "the plan has no quota for this model at the upstream {}; check its name",
+            name(upstream.as_str())
+        ));
+    }
+    let answer = client.explain_with(&request.plain.clone().into(), Some(lines)).await;
     let mut answer = answer.map_err(|error| calls::failure("explain", error))?;
     let ledger_decision = answer.decision.clone();
     if let Some(refusal) = model_refusal {
@@ -119,6 +139,9 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         key.correct_explanation(&mut answer);
     } else {
         warnings.extend(answer.person_warning.take());
+    }
+    if answer.decision != ledger_decision {
+        answer.stop = None;
     }
     warnings.extend(check_missing_units(&answer, &request));
     // Rates do not matter in a dry run, or if the key or the model is refused.

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use holdfast_client::{Client, Labels};
+use holdfast_client::{Client, Labels, v1};
 use holdfast_ledger::plan::{Level, Limit, Plan};
 use holdfast_proto::figures::{main_limit, why_no_traffic};
+use holdfast_proto::json;
 use serde_json::Value;
 
 use crate::calls::{self, read_active_plan};
@@ -13,7 +14,7 @@ use crate::commands::{choices, money};
 use crate::dev::StopSignal;
 use crate::failure::{Failure, Outcome};
 use crate::settings::Settings;
-use crate::show::{Money, Traffic, level_of_limit, top_document, top_text};
+use crate::show::{Money, Traffic, level_of_limit, rates_text, top_document, top_text};
 use crate::terminal::Screen;
 
 /// Pause between two refreshes.
@@ -32,6 +33,8 @@ pub enum By {
     Models,
     /// Refused requests of the last hours, with tenant, limit and reason
     Refusals,
+    /// Shared rates, providers' quotas and lines: how full they are, who waits, and who uses them now
+    Rates,
 }
 
 /// Options of `top`.
@@ -68,10 +71,10 @@ struct QueryResult {
 
 /// Shows one table, or refreshes it until it is stopped.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
-    if args.limit.is_some() && matches!(args.by, Some(By::Models | By::Refusals)) {
+    if args.limit.is_some() && matches!(args.by, Some(By::Models | By::Refusals | By::Rates)) {
         return Err(Failure::usage("--limit is only for tenants and users"));
     }
-    if matches!(args.by, Some(By::Models | By::Refusals)) && !args.labels.read()?.is_empty() {
+    if matches!(args.by, Some(By::Models | By::Refusals | By::Rates)) && !args.labels.read()?.is_empty() {
         return Err(Failure::usage(
             "--label is only for the subjects of a limit; models and refusals are counted by tenant",
         ));
@@ -125,6 +128,17 @@ async fn run_query(settings: &Settings, client: &Client, args: &Args) -> Outcome
             let money = money::load_currency_format(settings, client).await;
             let text = traffic.models_text(most, &money);
             Ok(QueryResult { document: traffic.models_document(most, &money), text })
+        }
+        Some(By::Rates) => {
+            let found = client.search_rates(v1::SearchRatesRequest { tenant: args.tenant.clone() }).await;
+            let mut found = found.map_err(|error| calls::failure("top", error))?;
+            found.rates.truncate(most);
+            let units = found.rates.iter().filter_map(|rate| Some(rate.quota.as_ref()?.unit));
+            let money = money::load_format(settings, client, units).await;
+            Ok(QueryResult {
+                document: json::value(json::Rates::of(&found)),
+                text: rates_text(&found, &money),
+            })
         }
         Some(By::Refusals) => {
             let traffic = traffic(client, args).await?;

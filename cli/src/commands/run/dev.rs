@@ -54,12 +54,14 @@ pub struct Args {
 }
 
 impl Args {
+    fn has_traffic(&self, settings: &Settings) -> bool {
+        !self.no_traffic && (self.sample == Some(Sample::Company) || !settings.output.is_json())
+    }
+
     /// How many days of made-up usage the cluster begins with. Without `--days`, only a temporary cluster with demo
     /// traffic gets any.
     fn days(&self, settings: &Settings) -> u16 {
-        let has_traffic =
-            !self.no_traffic && (self.sample == Some(Sample::Company) || !settings.output.is_json());
-        self.days.unwrap_or(if has_traffic && self.data.is_none() { DAYS_DEFAULT } else { 0 })
+        self.days.unwrap_or(if self.has_traffic(settings) && self.data.is_none() { DAYS_DEFAULT } else { 0 })
     }
 }
 
@@ -123,14 +125,19 @@ async fn serve(settings: &Settings, cluster: &mut DevCluster, stop: &mut StopSig
         _ => None,
     };
     let has_sample = args.plan.is_none() && cluster.kept_generation.is_none();
+    let has_traffic = args.has_traffic(settings);
+    let _jobs = if has_traffic && cluster.has_demo_data() {
+        Some(dev::spawn_jobs(&client, &gateway, tls.clone()).await?)
+    } else {
+        None
+    };
     output.show(&build_ready_line(cluster, company.as_ref()), || {
         format_welcome(cluster, company.as_ref(), has_sample)
     })?;
     let demo = async {
         match &company {
-            _ if args.no_traffic => Ok(()),
+            _ if !has_traffic => Ok(()),
             Some(company) => company.demo(&client, &gateway, tls, output).await,
-            None if output.is_json() => Ok(()),
             None => dev::demo(&client, &gateway, tls).await,
         }?;
         // The cluster keeps running after the demo, so this future ends only with an error.

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use self::log::{DemoLog, FinishedRequest};
-pub(super) use self::request::chat;
+pub(super) use self::request::{chat, send_chat};
 use self::scenario::{Caller, LADDER_LIMIT, LADDER_TOKENS};
 use super::month::set_amount;
 use crate::calls;

@@ -37,6 +37,15 @@ pub async fn chat(
         "max_completion_tokens": tokens,
         "metadata": {"stand_in_reasoning_tokens": tokens.saturating_sub(TEXT_TOKENS).to_string()},
     });
+    send_chat(gateway, headers, &body).await
+}
+
+/// Sends a chat completion with this body.
+pub async fn send_chat(
+    gateway: &mut Connection,
+    headers: &[(&str, &str)],
+    body: &Value,
+) -> Result<Response<Value>, String> {
     let request = Request::post("/v1/chat/completions").header("content-type", "application/json");
     let request = headers
         .iter()

@@ -12,6 +12,7 @@ use holdfast_node::clock::{Clock, RealClock};
 
 pub(super) use self::budgets::set_amount;
 use super::layout::{CLUSTER_ID, Layout, make_io_failure};
+use super::line::add_quota;
 use super::sample::Sample;
 use super::starts::member;
 use crate::failure::{Failure, Outcome};
@@ -40,8 +41,8 @@ pub fn create_cluster_data(layout: &mut Layout, sample: Sample, days: u16) -> Ou
     let members = layout.nodes.iter().map(|node| (member(node), draft_of(node.id))).collect();
     let mut past = Past::new(CLUSTER_ID, members).map_err(failed)?;
     let document = match sample {
-        Sample::ThreeLevel => format!("{}{DEPARTMENTS}", sample.plan()),
-        Sample::Company => sample.plan().to_owned(),
+        Sample::ThreeLevel => format!("{}{DEPARTMENTS}", add_quota(sample)),
+        Sample::Company => add_quota(sample),
     };
     play::play(&mut past, &document, &schedule::Schedule::new(sample, days, RealClock.now_ms()))?;
     past.write().map_err(failed)?;

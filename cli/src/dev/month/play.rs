@@ -120,16 +120,17 @@ impl Player<'_> {
         let operation: holdfast_ledger::ids::OperationId = parse_name(&id.to_string())?;
         self.apply_or_fail(at_ms, Command::Start(Start { id, operation: operation.clone() }))?;
         let Some(lasts_ms) = call.lasts_ms else { return Ok(()) };
+        let used = if call.status == 200 { call.tokens } else { TokenClasses::default() };
         let details = v1::UsageDetails {
             gateway: MARK.to_owned(),
             upstream: MARK.to_owned(),
             model: call.model.to_owned(),
-            status: 200,
+            status: call.status,
+            waited_ms: call.waited_ms,
             price_generation: 1,
-            ..usage::priced(price_of(&self.plan, call.model), call.tokens, None)
+            ..usage::priced(price_of(&self.plan, call.model), used, None)
         };
-        let settle =
-            Settle { id, operation, actual: self.amounts(call.model, call.tokens), estimated: false };
+        let settle = Settle { id, operation, actual: self.amounts(call.model, used), estimated: false };
         self.running
             .insert((at_ms + lasts_ms, id), Command::Settle(settle).with_details(usage::details(details)));
         Ok(())

@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cast::{CALLERS, Caller, GRACE, NIGHTLY, NOOR, OPUS, REVIEW, SCRAPER};
+use crate::dev::line::{JOB_ANSWER_MS, JOB_MODEL};
 use crate::dev::sample::Sample;
 
 const MINUTE_MS: u64 = 60_000;
@@ -23,6 +24,10 @@ pub struct Call {
     pub tokens: TokenClasses,
     /// The duration of the request. `None`: it is never settled, so its usage stays unknown.
     pub lasts_ms: Option<u64>,
+    /// How long it has stood in line before.
+    pub waited_ms: u64,
+    /// The provider's HTTP status.
+    pub status: u32,
 }
 
 /// Something that happens.
@@ -59,6 +64,7 @@ impl Schedule {
             schedule.add_day(day);
         }
         schedule.add_incidents();
+        schedule.add_busy_hour();
         schedule.steps.retain(|(at_ms, _)| time_ms.contains(at_ms));
         schedule.steps.sort_by_key(|(at_ms, _)| *at_ms);
         schedule
@@ -104,6 +110,47 @@ impl Schedule {
         self.add_session(&NIGHTLY, ago(30 * MINUTE_MS), 3, None);
     }
 
+    /// Fills the last hour, at any time of day: a team works, the frozen key keeps trying, and two jobs speed up until they
+    /// wait for their provider. For a few minutes, that provider fails often.
+    fn add_busy_hour(&mut self) {
+        let start_ms = self.time_ms.end.saturating_sub(HOUR_MS);
+        for caller in CALLERS.iter().filter(|caller| caller.team == REVIEW.team) {
+            let at_ms = start_ms + self.random.random_range(0..50 * MINUTE_MS);
+            self.add_session(caller, at_ms, 8, None);
+        }
+        for minute in [12, 31, 50] {
+            self.add_session(&SCRAPER, start_ms + minute * MINUTE_MS, 6, None);
+        }
+        for minute in 0..60_u64 {
+            for _ in 0..minute / 2 + self.random.random_range(2..8_u64) {
+                let at_ms = start_ms + minute * MINUTE_MS + self.random.random_range(0..MINUTE_MS);
+                let call = self.make_job_call(minute);
+                self.steps.push((at_ms, Step::Call(call)));
+            }
+        }
+    }
+
+    /// A request of a job in this minute of the last hour.
+    fn make_job_call(&mut self, minute: u64) -> Call {
+        let call = Call {
+            caller: if self.random.random_bool(0.5) { &NIGHTLY } else { &REVIEW },
+            model: JOB_MODEL,
+            run: None,
+            tokens: TokenClasses {
+                input: self.random.random_range(200..900),
+                output: 20,
+                ..TokenClasses::default()
+            },
+            lasts_ms: Some(self.random.random_range(JOB_ANSWER_MS / 2..JOB_ANSWER_MS * 3 / 2)),
+            waited_ms: minute.saturating_sub(35) * self.random.random_range(150..400_u64),
+            status: 200,
+        };
+        if self.random.random_bool(if (38..43).contains(&minute) { 0.4 } else { 0.01 }) {
+            return Call { lasts_ms: Some(200), status: 503, ..call };
+        }
+        call
+    }
+
     /// Requests of one caller, each after the answer to the one before. A named run takes the dearest model.
     fn add_session(&mut self, caller: &'static Caller, mut at_ms: u64, requests: u32, run: Option<&str>) {
         let models = caller.work.models;
@@ -135,6 +182,14 @@ impl Schedule {
         let cached = draw(&work.cached);
         let output = draw(&work.output);
         let tokens = TokenClasses { input, cached, output, ..TokenClasses::default() };
-        Call { caller, model, run, tokens, lasts_ms: Some(300 + input / 40 + output * 12) }
+        Call {
+            caller,
+            model,
+            run,
+            tokens,
+            lasts_ms: Some(300 + input / 40 + output * 12),
+            waited_ms: 0,
+            status: 200,
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_proto::documents;
-use holdfast_proto::json::{Freeze, Instant, Limit, SubjectNames};
+use holdfast_proto::json::{Freeze, Instant, Limit, Rates, SubjectNames};
 use holdfast_proto::ledger::plan::{Plan, runs_out_ms};
 
 use super::call::{Call, cursor, page};
@@ -82,6 +82,11 @@ pub(super) async fn list(call: &Call) -> Answer<Balances> {
         stale: false,
     };
     Ok(Balances::of(&call.client.search_balances(request).await?, call.currency().await?))
+}
+
+pub(super) async fn list_rates(call: &Call) -> Answer<Rates> {
+    let request = v1::SearchRatesRequest { tenant: call.subject()?.tenant };
+    Ok(Rates::of(&call.client.search_rates(request).await?))
 }
 
 pub(super) async fn freezes(call: &Call) -> Answer<Freezes> {

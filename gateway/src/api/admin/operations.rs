@@ -70,6 +70,8 @@ operations! {
         "All limits of a tenant, a user, a key or a run. Without a tenant: global limits and groups";
     listBalances "GET /api/admin/balances" ? "limit tenant user route model region label order:rank most" = balances::list,
         "The totals that are nearest to their limit, or the largest of one limit";
+    listRates "GET /api/admin/rates" ? "tenant" = balances::list_rates,
+        "The shared rates, the quotas of providers and the lines, with the tenants that use them now";
     explain "POST /api/admin/explain" (explain::Question) = explain::post, "Whether a request would pass, and why. Changes nothing";
     getStanding "GET /api/admin/standing" ? "tenant user label" = standing::get,
         "Whether a tenant, a user, a key or a run can make a small request now, and what blocks it";
@@ -119,6 +121,8 @@ operations! {
         "Ends the sessions, keys and present tokens of a person, and freezes the name where it is known";
 
     sumUsage "GET /api/admin/usage/report" ? "by most:largest format:sums selection" = usage::sum, "Sums of the usage record";
+    getActivity "GET /api/admin/usage/activity" ? "interval by:byModel after:lastRow selection" = usage::activity::get,
+        "Requests, errors, refusals and times, by minute or hour. Add up the answers, to read each row only once";
     listUsage "GET /api/admin/usage/rows" ? "search:request order legs after most selection" = usage::list, "Rows of the usage record";
     getRequest "GET /api/admin/usage/requests/{id}" = usage::request, "The rows of one request, with the arithmetic of its price";
     findError "GET /api/admin/errors/{id}" = errors::get, "A recent error of this gateway, by its request id";

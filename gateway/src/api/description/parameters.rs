@@ -68,6 +68,11 @@ fn meaning(kind: &str) -> (Value, &'static str) {
             json!({"type": "integer", "minimum": 1, "maximum": 100}),
             "Keeps so many values of the first `by` that is no time. Lines with `rest` have all others",
         ),
+        "interval" => (first_of(&["minute", "hour"]), ""),
+        "byModel" => (one_of(&["model"]), "Separate figures for each model"),
+        "lastRow" => {
+            (json!({"type": "integer", "minimum": 0, "maximum": u64::MAX}), "`last` of the answer before")
+        }
         "sums" => (one_of(&["json", "csv"]), "By default as the header `Accept` says"),
         "format" => (first_of(&["csv", "jsonl", "focus"]), ""),
         "withLegs" => (flag, "Adds what each row changes on each total"),

@@ -14,7 +14,6 @@ use holdfast_client::admission::engine::{
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, SentLabels, Unit};
-use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::capacity::{ReserveOptions, UpstreamAttempt, Wait};
 use holdfast_proto::ledger::ids::RouteName;
 use holdfast_proto::ledger::limits::ATTEMPT_DEADLINE_MS;
@@ -25,7 +24,7 @@ use super::RoutedRequest;
 use super::candidates::Candidate;
 use super::likely::TokenHold;
 use crate::answer::ErrorAnswer;
-use crate::forecast::TokenForecast;
+use crate::forecast::{QuotaLimit, QuotaTarget, TokenForecast};
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::Services;
 use crate::proxy::services::likely_permits::LikelyPermit;
@@ -53,46 +52,13 @@ pub(crate) struct QuotaHold {
     _renewal: AbortOnDropHandle<Infallible>,
 }
 
-/// The name under which quotas count a candidate's model. It is the listed name, unless a limit fits only the provider's spelling.
-/// Otherwise a caller could get a new balance by adding a date to the name.
-fn find_counted_model(policy: &Policy, candidate: &Candidate) -> String {
-    let upstream = &candidate.upstream.config.name;
-    let fits_all_limits = |listed: &String| {
-        let mut matching_limits =
-            policy.extension().upstream_limits(policy.plan(), upstream, Some(candidate.model()));
-        matching_limits.all(|(limit, _)| limit.matches.takes_model(listed))
-    };
-    policy
-        .listed_name(candidate.model())
-        .filter(fits_all_limits)
-        .unwrap_or_else(|| candidate.model().to_owned())
-}
-
-/// What the gateway needs to know of a limit on a candidate.
-pub(super) struct QuotaLimit {
-    /// `None` if the limit does not count tokens.
-    weights: Option<TokenWeights>,
-    has_line: bool,
-    counts_slots: bool,
-}
-
 /// The limits of the plan on a candidate.
 pub(super) fn limits_on(policy: &Policy, candidate: &Candidate) -> Vec<QuotaLimit> {
-    if policy.extension().limits.is_empty() {
-        return Vec::new();
-    }
-    let model = find_counted_model(policy, candidate);
-    let other_names = policy.list_other_names(&model, &[candidate.model()]);
-    let upstream = &candidate.upstream.config.name;
-    let limits =
-        policy.extension().upstream_limits_named(policy.plan(), upstream, Some(&model), &other_names);
-    limits
-        .map(|(limit, settings)| QuotaLimit {
-            weights: (limit.unit == Unit::Tokens).then_some(settings.counts),
-            has_line: settings.wait_max_ms.is_some(),
-            counts_slots: limit.unit == Unit::Slots,
-        })
-        .collect()
+    find_target(candidate).list_limits(policy)
+}
+
+fn find_target(candidate: &Candidate) -> QuotaTarget<'_> {
+    QuotaTarget { upstream: &candidate.upstream.config.name, model: candidate.model() }
 }
 
 /// The answer if the quotas of a candidate have refused it for good.
@@ -157,20 +123,8 @@ impl QuotaRequest {
         candidate: &Candidate,
         has_permit: bool,
     ) -> Option<UpstreamAttempt> {
-        let counted = find_counted_model(&self.policy, candidate);
-        let model = counted.parse().ok();
-        let other_names = if model.is_some() {
-            self.policy.list_other_names(&counted, &[candidate.model()])
-        } else {
-            OtherNames::NONE
-        };
-        Some(UpstreamAttempt {
-            upstream: candidate.upstream.config.name.parse().ok()?,
-            route: self.route.clone(),
-            model,
-            other_names,
-            tokens: self.forecast.compute_hold(&self.list_weights(candidate), has_permit),
-        })
+        let tokens = self.forecast.compute_hold(&self.list_weights(candidate), has_permit);
+        find_target(candidate).describe_attempt(&self.policy, &self.route, tokens)
     }
 
     /// Counts a refusal that the caller may get, for the reports on traffic.

@@ -78,7 +78,19 @@ impl Dispatch {
                 return Some(AttemptPermit { candidate, slot, quota });
             }
             let began = Instant::now();
-            let slot = Box::pin(self.wait(candidate.upstream.wait_for_slot(turn), caller)).await?;
+            let mut has_waited = false;
+            let mut waiting = Box::pin(candidate.upstream.wait_for_slot(turn));
+            let watched = std::future::poll_fn(|context| {
+                let poll = waiting.as_mut().poll(context);
+                has_waited |= poll.is_pending();
+                poll
+            });
+            let slot = Box::pin(self.wait(watched, caller)).await?;
+            drop(waiting);
+            // Later waits are a part of the request's duration.
+            if has_waited && self.attempts.is_empty() {
+                self.slot_wait_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+            }
             match slot {
                 Ok(slot) => return Some(AttemptPermit { candidate, slot, quota }),
                 Err(error) => self.note_busy(&candidate, error, began),

@@ -56,6 +56,8 @@ struct Dispatch {
     has_asked: bool,
     /// How often the request has given up a reservation to wait for quotas.
     waits_again: u32,
+    /// How long the request has waited for a slot of this gateway before its first attempt, ms.
+    slot_wait_ms: u64,
     /// Keeps the request's idempotency key in use while the request runs.
     _in_progress: Option<KeyGuard>,
 }
@@ -84,6 +86,7 @@ pub(super) async fn begin(
         sent: 0,
         has_asked: false,
         waits_again: 0,
+        slot_wait_ms: 0,
         _in_progress: in_progress,
     });
     if dispatch.routed.waiter.is_some() && dispatch.routed.incoming.parsed.streams {

@@ -154,7 +154,12 @@ impl Dispatch {
     /// Adds what has happened to the request so far, also outside this round.
     fn complete_trail(&self, trail: &mut Trail) {
         trail.attempts.clone_from(&self.attempts);
-        trail.waited_ms = self.routed.waiter.as_ref().map_or(0, AdmissionWaiter::waited_ms);
+        trail.waited_ms = self
+            .routed
+            .waiter
+            .as_ref()
+            .map_or(0, AdmissionWaiter::waited_ms)
+            .saturating_add(self.slot_wait_ms);
     }
 
     fn count_request(&self, round: &Round, last: &ReplyTail) {

@@ -45,7 +45,8 @@ test("an ordinary API has its own first steps, its unit and its tiers", async (c
   // The rate must not refill during the test.
   const { document } = await up.holdfast("plan", "get");
   const plan = join(process.env.WORK, "slow-rate.yaml");
-  writeFileSync(plan, document.replace("per: 1m", "per: 24h"));
+  const shared = "limits:\n  everybody: { scope: global, unit: credits, bucket: { amount: 1_000_000, per: 24h } }\n";
+  writeFileSync(plan, document.replace("per: 1m", "per: 24h").replace("limits:\n", shared));
   await up.holdfast("plan", "apply", plan);
 
   await admin.press("Create key");
@@ -61,8 +62,11 @@ test("an ordinary API has its own first steps, its unit and its tiers", async (c
 
   await admin.awaits(booked.slice(2), "Request", "30 credits");
   await visits(admin, "overview", "Overview", "Add filter", "Show all");
-  await admin.sees("Credits by day");
+  await admin.sees("Credits by hour");
   await admin.sees("Nobody is near a limit");
+  await admin.sees("1 request · 0 errors", admin.find("region", "Traffic by minute"));
+  await admin.sees("of 1,000,000 credits available", admin.find("region", "Rates and lines"));
+  await admin.inspects("own api overview");
   await visits(admin, booked.slice(2), "Request", "Refund");
   await visits(admin, "tenants", "Tenants", "Download report");
   await visits(admin, "refusals?try=1&try.tenant=acme&try.input=200000", "Refusals");

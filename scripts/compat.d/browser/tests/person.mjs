@@ -98,16 +98,25 @@ export class Person {
     await this.page.keyboard.press("Enter");
   }
 
-  /** Fails if axe finds a serious problem in what is on the screen, or if the page is wider than the screen. */
-  async inspects(what) {
+  /** Fails if the page is wider than the screen, or a table is wider than its place. */
+  async seesAllOf(what) {
+    // Tables adapt to a new width when the next frame is drawn.
+    await this.page.evaluate(() => new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn))));
     if (SCREENSHOTS) await this.page.screenshot({ path: join(SCREENSHOTS, `${what.replace(/\W+/g, "-")}.png`), fullPage: true });
+    assert.ok(await this.page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${what} scrolls sideways`);
+    const findCut = (frames) => frames.filter((frame) => frame.scrollWidth > frame.clientWidth).map((frame) => frame.ariaLabel);
+    assert.deepEqual(await this.page.locator(".scroll:has(table)").evaluateAll(findCut), [], `tables that are cut off in ${what}`);
+  }
+
+  /** Fails if something on the screen is cut off, or if axe finds a serious problem in it. */
+  async inspects(what) {
+    await this.seesAllOf(what);
     // The page's policy allows no further script element.
     if (!(await this.page.evaluate(() => "axe" in window))) await this.page.evaluate(axe.source);
     const { violations } = await this.page.evaluate(() => window.axe.run({ resultTypes: ["violations"] }));
     const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
     const found = serious.flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => `${id}: ${html}: ${failureSummary}`));
     assert.deepEqual(found, [], `axe in ${what}`);
-    assert.ok(await this.page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${what} scrolls sideways`);
   }
 
   async leaves() {

@@ -56,7 +56,7 @@ test("a failed request is found by its user and minute, and says why it failed",
   await olga.press("Filter");
   await olga.sees("user: ada");
   await olga.find("combobox", "Outcome").selectOption("failed");
-  await olga.find("region", "Requests by day").waitFor({ state: "detached" });
+  await olga.find("region", /^Requests by /).waitFor({ state: "detached" });
   for (const offsetMs of [-60_000, 60_000]) {
     await chooseMinute(failedMs + offsetMs);
     await olga.sees("No requests at this time");
@@ -101,7 +101,7 @@ test("the list has durations, and an outcome leaves out the other requests", asy
   assert.match(await rows().first().innerText(), /\d m?s/);
   for (const outcome of ["slow", "fallback", "shortened", "caller-left"]) {
     await olga.open(`requests?outcome=${outcome}&where=duration_ms<=9999`, "Requests");
-    await olga.sees("No requests on these days");
+    await olga.sees("No requests in the last 24 hours");
   }
   await olga.leaves();
 });

@@ -238,7 +238,7 @@ test("the first week needs no YAML: a team and a key with budgets, a price, and 
   await admin.press("Download report");
   await admin.find("combobox", "Month").selectOption("month");
   const [file] = await Promise.all([admin.page.waitForEvent("download"), admin.press("Download as CSV")]);
-  assert.match(readFileSync(await file.path(), "utf8"), /"web","research",/);
+  assert.match(readFileSync(await file.path(), "utf8"), /^web,research,/m);
   for (const width of [1440, 390]) {
     await admin.page.setViewportSize({ width, height: 900 });
     for (const view of ["Tenants", "Keys", "Models", "Alerts", "Plan"]) {

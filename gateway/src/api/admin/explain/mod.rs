@@ -75,7 +75,7 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
 
     // A request meets the check of its key first, then that of its model, and then the ledger. An earlier refusal replaces a later one.
     let policy = call.policy_for(&plan);
-    let trial = Trial { call, policy: &policy, labels, prompt_tokens };
+    let trial = Trial { call, policy: &policy, labels, prompt_tokens, asks_lines: true };
     let Prediction { mut answer, model_refusal, is_unpriced, likely_request } =
         trial.predict(request.clone()).await?;
     let ledger_decision = answer.decision.clone();
@@ -89,6 +89,9 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
         key.correct_explanation(&mut answer);
     } else {
         warnings.extend(answer.person_warning.take());
+    }
+    if answer.decision != ledger_decision {
+        answer.stop = None;
     }
     // Rates do not matter in a dry run, or if the key or the model is refused.
     if let Some(likely_request) = &likely_request

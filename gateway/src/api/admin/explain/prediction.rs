@@ -13,7 +13,9 @@ use holdfast_proto::ledger::command::Request;
 use crate::answer::{ErrorAnswer, check_model, format_for_message};
 use crate::api::admin::call::Call;
 use crate::api::admin::problem::Problem;
-use crate::forecast::{Reserver, describe_other_decision, predict_rate_tokens};
+use crate::forecast::{
+    QuotaTarget, Reserver, TokenForecast, describe_other_decision, forecast_first_turn, predict_rate_tokens,
+};
 use crate::llm::{DEFAULT_API, Form, vertex};
 use crate::upstream::{RequestedModels, Upstream, UpstreamAffinity, keep_allowed};
 
@@ -24,6 +26,8 @@ pub(in crate::api::admin) struct Trial<'a> {
     pub(in crate::api::admin) labels: SentLabels,
     /// How many of the request's tokens are input.
     pub(in crate::api::admin) prompt_tokens: u64,
+    /// Whether lines and the quotas of providers count.
+    pub(in crate::api::admin) asks_lines: bool,
 }
 
 pub(in crate::api::admin) struct Prediction {
@@ -123,16 +127,18 @@ impl Trial<'_> {
                 .map(|(upstream, _)| self.policy.resolve(upstream.config.model_for(name)))
                 .max_by_key(|resolved| (resolved.price.is_none(), resolved.price_sum()))
                 .and_then(|resolved| resolved.price.clone());
-            candidates.retain(|(_, other)| *other != names);
 
-            let mut named = NamedRequest::new(request.clone(), names);
+            let mut named = NamedRequest::new(request.clone(), names.clone());
+            let forecast = forecast_first_turn(&named, self.prompt_tokens, usual_completion);
+            let lines = self.asks_lines.then(|| self.list_attempts(&named, name, &candidates, forecast));
+            candidates.retain(|(_, other)| *other != names);
             let counts_money = self.policy.counts_money(&named);
             if counts_money {
                 add_cost(&mut named, price.as_deref(), self.prompt_tokens);
             }
             let is_unpriced = counts_money && price.is_none();
             let rate_tokens = predict_rate_tokens(self.policy, &named, self.prompt_tokens, usual_completion);
-            let answer = self.ask_ledger(named.clone(), rate_tokens).await?;
+            let answer = self.ask_ledger(named.clone(), rate_tokens, lines).await?;
             let is_frozen =
                 find_refusal(&answer).is_some_and(|refusal| refusal.reason == ErrorReason::RejectedFrozen);
             if is_unpriced || !is_frozen || candidates.is_empty() {
@@ -141,6 +147,25 @@ impl Trial<'_> {
             }
         }
         Err(ErrorAnswer::failed().into())
+    }
+
+    fn list_attempts(
+        &self,
+        request: &NamedRequest,
+        name: &str,
+        candidates: &[(Arc<Upstream>, ModelNames)],
+        forecast: Option<TokenForecast>,
+    ) -> v1::ExplainLines {
+        let attempts = candidates.iter().map(|(upstream, _)| {
+            let target =
+                QuotaTarget { upstream: &upstream.config.name, model: upstream.config.model_for(name) };
+            target
+                .predict_attempt(self.policy, request, forecast)
+                .filter(|_| !upstream.has_key_of(&request.tenant))
+        });
+        // No quota stops a tenant that has its own key at one of the providers.
+        let attempts = attempts.collect::<Option<_>>().unwrap_or_default();
+        v1::ExplainLines { attempts, is_complete: self.call.api.config.fallbacks.is_empty() }
     }
 
     async fn predict_unforwarded(&self, request: Request) -> Result<Prediction, Problem> {
@@ -154,7 +179,7 @@ impl Trial<'_> {
         self.policy.complete_request(&mut request, self.prompt_tokens);
         let is_unpriced = lacks_price && self.policy.counts_money(&request);
         let model_refusal = checked.err().as_ref().map(convert_refusal);
-        let answer = self.ask_ledger(request, None).await?;
+        let answer = self.ask_ledger(request, None, self.asks_lines.then(v1::ExplainLines::default)).await?;
         Ok(Prediction { answer, model_refusal, is_unpriced, likely_request: None })
     }
 
@@ -164,7 +189,7 @@ impl Trial<'_> {
         request: &NamedRequest,
         forwarded: &v1::ExplainResponse,
     ) -> Result<Option<String>, Problem> {
-        let plain = self.ask_ledger(request.clone(), None).await?;
+        let plain = self.ask_ledger(request.clone(), None, None).await?;
         Ok(describe_other_decision(self.policy, request, forwarded, Reserver::Program, &plain))
     }
 
@@ -172,9 +197,10 @@ impl Trial<'_> {
         &self,
         request: NamedRequest,
         rate_tokens: Option<u64>,
+        lines: Option<v1::ExplainLines>,
     ) -> Result<v1::ExplainResponse, Problem> {
         let client = self.call.client.with_labels(self.labels.clone()).with_other_names(&request.other_names);
-        Ok(client.with_rate_tokens(rate_tokens).explain(&request.plain.into()).await?)
+        Ok(client.with_rate_tokens(rate_tokens).explain_with(&request.plain.into(), lines).await?)
     }
 }
 

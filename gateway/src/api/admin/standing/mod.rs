@@ -429,7 +429,7 @@ impl StandingChecker<'_> {
         };
         let named = self.with_required(&identity.labels.named, LabelSource::Caller);
         let labels = SentLabels { named, ..identity.labels.clone() };
-        let trial = Trial { call: self.call, policy: self.policy, labels, prompt_tokens };
+        let trial = Trial { call: self.call, policy: self.policy, labels, prompt_tokens, asks_lines: false };
         // The model is only an example. If it is ambiguous or has no upstream, that says nothing about the subject.
         Ok(trial.predict(request).await?.answer)
     }

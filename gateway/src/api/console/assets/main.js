@@ -10,6 +10,7 @@ import { coverageBanner } from "./panels/range.js";
 import { empty, heading, notify, stack } from "./parts/blocks.js";
 import { closeDialogs } from "./parts/dialog.js";
 import { h, replace } from "./parts/dom.js";
+import { stopFeeds } from "./parts/live.js";
 import { problemBox, settled } from "./parts/loading.js";
 
 /** The view before stays so long while the next one loads, so that the page does not flicker, and keeps its place and its focus. */
@@ -26,6 +27,7 @@ let turn = 0;
 /** @param {string} [message] */
 function showSignIn(message) {
   turn++;
+  stopFeeds();
   framed = undefined;
   closeDialogs();
   document.title = "Sign in · Holdfast";
@@ -117,6 +119,7 @@ async function show() {
   const { view: id, parameters } = here();
   const view = existing().find((one) => one.id === id);
   mark(view?.below ?? id);
+  stopFeeds();
   const banner = coverageBanner();
   const content = h("div", { class: "view" }, contentOf(view, parameters));
   content.querySelector(".heading")?.after(banner);

@@ -4,6 +4,24 @@
 /** The console takes the text of a number above 2^53. */
 export type Count = number | string;
 
+export type Activity = {
+  at: Instant;
+  first_at: Instant | null;
+  intervals: Array<ActivityInterval>;
+  last: Count;
+  rows_left: Count;
+};
+
+export type ActivityInterval = {
+  errors: Count;
+  model?: string;
+  ran: Durations;
+  refusals: Count;
+  requests: Count;
+  start: Instant;
+  waited: Durations;
+};
+
 export type Adjustment = {
   actor: string;
   after: Standing2;
@@ -169,6 +187,12 @@ export type Disputes = {
   next: string | null;
 };
 
+export type Durations = {
+  count: Count;
+  longest_ms: Count;
+  sum_ms: Count;
+};
+
 export type EditedPlan = {
   document: string;
 };
@@ -246,6 +270,14 @@ export type ExplainedRefusal = {
   unit_name?: string;
 };
 
+export type ExplainedStop = {
+  limit: string;
+  longest_wait_ms: Count;
+  upstream: string | null;
+  wait_max_ms: Count;
+  waiting: Count;
+};
+
 export type Explanation = {
   admitted: boolean;
   at: Instant;
@@ -258,6 +290,7 @@ export type Explanation = {
   revision: Count;
   route: string;
   skipped: Array<SkippedLimit>;
+  stop?: ExplainedStop;
   tenant: string;
   tier: TierName | null;
   unpriced: boolean;
@@ -683,6 +716,12 @@ export type PricedItem = {
   quantity: Count;
 };
 
+export type Rates = {
+  at: Instant;
+  rates: Array<SharedRate>;
+  window_ms: Count;
+};
+
 export type RealRefusal = {
   at: Instant;
   model: string | null;
@@ -857,6 +896,19 @@ export type Shards = {
   shards: Array<Shard>;
 };
 
+export type SharedRate = {
+  balance: Limit | null;
+  ended: Count;
+  is_quota: boolean;
+  longest_wait_ms: Count;
+  running: Count;
+  subject: SubjectNames;
+  tenants: Array<TenantRateUse>;
+  tokens: Count;
+  wait_max_ms: Count;
+  waiting: Count;
+};
+
 export type SkippedLimit = {
   limit: string;
   why: string;
@@ -943,6 +995,15 @@ export type Tenant = {
   record: Record | null;
   set_at?: Instant;
   tenant: string;
+};
+
+export type TenantRateUse = {
+  ended: Count;
+  longest_wait_ms: Count;
+  running: Count;
+  tenant: string;
+  tokens: Count;
+  waiting: Count;
 };
 
 export type Tenants = {

@@ -5,7 +5,8 @@ import { Problem, saveFile, send } from "../app/api.js";
 import { callout, soft, stack } from "../parts/blocks.js";
 import { button, field, inline, input } from "../parts/controls.js";
 import { ask, keepOpen, openDialog } from "../parts/dialog.js";
-import { h, replace } from "../parts/dom.js";
+import { h, joined, replace } from "../parts/dom.js";
+import { priceFigure } from "../parts/money.js";
 import { table } from "../parts/table.js";
 import { count, counted } from "../text/amounts.js";
 import { toCsv } from "../text/csv.js";
@@ -17,7 +18,6 @@ import { time } from "../text/times.js";
 const TITLE = "Keys from a file";
 const SKIP = "Skip existing keys";
 const PREVIEW_ROWS_MAX = 10;
-const WARNINGS_MAX = 5;
 /** Far more than 1000 rows need. */
 const FILE_BYTES_MAX = 1 << 20;
 
@@ -34,9 +34,10 @@ async function readBase64(file) {
 
 /** @param {string[]} warnings */
 function warningNote(warnings) {
-  const lines = warnings.slice(0, WARNINGS_MAX).map((text) => h("span", {}, sentence(text)));
-  const rest = warnings.length - lines.length;
-  return lines.length > 0 && callout("warn", lines, rest > 0 && h("small", {}, `And ${counted(rest, "more warning")}.`));
+  if (warnings.length === 0) return null;
+  const lines = warnings.map((text) => h("li", {}, sentence(text)));
+  const list = h("ul", { class: "warnings", "aria-label": "Warnings" }, lines);
+  return callout("warn", h("b", {}, counted(warnings.length, "warning")), list);
 }
 
 /**
@@ -99,13 +100,22 @@ async function createAll(entries) {
   (download || done).focus();
 }
 
+/** @param {KeyFileCheck["keys"][number]} entry */
+function budgetCell({ key }) {
+  const amounts = Object.entries(key.amounts).map(([limit, amount]) => {
+    const [digits, currency] = amount.split(" ");
+    return [currency ? priceFigure(digits, currency) : amount, h("small", {}, limit)];
+  });
+  return amounts.length > 0 ? amounts : soft("–");
+}
+
 /** @param {KeyFileCheck} check */
 function preview({ keys, skipped, warnings }) {
   const rows = table("New keys", keys.slice(0, PREVIEW_ROWS_MAX), [
     { title: "Row", kind: "minor", cell: ({ row }) => String(row) },
-    { title: "User and key", kind: "prose", cell: ({ key }) => [name(key.user), h("small", {}, name(key.id))] },
+    { title: "User and key", kind: "prose", cell: ({ key }) => [name(key.user), h("small", {}, joined([name(key.description), name(key.id)]))] },
     { title: "Tenant", cell: ({ key }) => name(key.tenant) },
-    { title: "Budget", kind: "number", cell: ({ budget }) => budget ?? soft("–") },
+    { title: "Budget", kind: "number", cell: budgetCell },
     { title: "Ends", kind: "minor", cell: ({ key }) => (key.expires_at ? time(key.expires_at) : soft("never")) },
   ]);
   const content = [

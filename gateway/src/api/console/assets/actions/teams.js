@@ -1,11 +1,9 @@
-// Makes a team, and the report of all teams.
+// Makes a team.
 
-import { Problem, download, page, send } from "../app/api.js";
-import { budgetOf, labelNames, me } from "../app/session.js";
-import { rangeOf, rangeQuery } from "../panels/range.js";
-import { field, input, moneyInput, select } from "../parts/controls.js";
+import { Problem, page, send } from "../app/api.js";
+import { budgetOf, me } from "../app/session.js";
+import { field, input, moneyInput } from "../parts/controls.js";
 import { ask, showWarning } from "../parts/dialog.js";
-import { h } from "../parts/dom.js";
 import { capital, legible } from "../text/names.js";
 import { fromTyped, unitName } from "../text/units.js";
 import { withWarning } from "./amounts.js";
@@ -45,20 +43,4 @@ export function createTeam() {
     labels.map(({ label, box }) => field(capital(label), box)),
   ];
   ask({ title: "New tenant", content, confirm: "Create tenant", act });
-}
-
-export function downloadReport() {
-  const month = select([
-    ["last-month", "Last month"],
-    ["month", "This month so far"],
-  ]);
-  const act = async () => {
-    const days = rangeQuery(rangeOf(new URLSearchParams({ range: month.value })));
-    const by = ["tenant", ...labelNames("tenant").map((label) => `label:${label}`)].join(",");
-    await download(`tenants-${days.from.slice(0, 7)}.csv`, "usage/report", { ...days, by, format: "csv" });
-    return "The file is saved.";
-  };
-  const sums = me.currency ? `requests, ${unitName("tokens")} and cost` : `requests and ${unitName("tokens")}`;
-  const about = h("p", { class: "soft" }, `Each tenant has a line with its ${sums}. Months are those of UTC.`);
-  ask({ title: "Report by tenant", content: [about, field("Month", month)], confirm: "Download as CSV", act });
 }

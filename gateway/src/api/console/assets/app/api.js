@@ -39,11 +39,12 @@ function exactly(name, value) {
  * @param {string} path From /console/, so that a proxy may put a prefix before all paths.
  * @param {unknown} [body]
  * @param {Record<string, string>} [headers]
+ * @param {AbortSignal} [signal]
  */
-export async function call(method, path, body, headers = {}) {
+export async function call(method, path, body, headers = {}, signal) {
   const content = body === undefined ? undefined : { "Content-Type": "application/json" };
   const request = { method, headers: { "X-Holdfast-Console": "1", ...content, ...headers }, body: JSON.stringify(body) };
-  const response = await fetch(path, { ...request, redirect: "manual" }).catch(() => {
+  const response = await fetch(path, { ...request, signal, redirect: "manual" }).catch(() => {
     throw new Problem(0, { code: method === "GET" ? "no_answer" : "outcome_unknown", detail: "the gateway does not answer" });
   });
   if (response.ok) return response;
@@ -113,6 +114,23 @@ async function read(path, query, tell = lackListener, retries = 2) {
  */
 export function get(path, query = {}, tell = lackListener) {
   return documentOf(read(path, query, tell));
+}
+
+const POLL_MS_MAX = 20_000;
+
+/**
+ * A read that is repeated. It has a deadline, because old figures would look current while a connection hangs.
+ * @template T
+ * @param {string} path Below /api/admin/.
+ * @param {Query} query
+ * @returns {Promise<T>}
+ */
+export async function poll(path, query) {
+  try {
+    return await documentOf(call("GET", `../api/admin/${path}${toQuery(query)}`, undefined, {}, AbortSignal.timeout(POLL_MS_MAX)));
+  } catch (error) {
+    throw error instanceof Problem ? error : new Problem(0, { code: "no_answer", detail: "the gateway’s answer is incomplete" });
+  }
 }
 
 /**

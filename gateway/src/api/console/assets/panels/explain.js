@@ -7,14 +7,16 @@ import { badge, callout, card, row, soft, stack } from "../parts/blocks.js";
 import { field, form, input } from "../parts/controls.js";
 import { h, newId } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
+import { unroundedFigure } from "../parts/money.js";
 import { facts, table } from "../parts/table.js";
 import { capital, legible, name, sentence, whoLink, whoText } from "../text/names.js";
-import { time } from "../text/times.js";
+import { duration, time } from "../text/times.js";
 import { figure, inMoney, leftText, unitName, unitTitle } from "../text/units.js";
 import { setPriceButton } from "./prices.js";
+import { waitingText } from "./rates.js";
 import { raiseButton } from "./standing.js";
 
-/** @import { ExplainedLimit, Explanation } from "../../generated/answers.js" */
+/** @import { ExplainedLimit, ExplainedStop, Explanation } from "../../generated/answers.js" */
 
 /** @typedef {[name: string, title: string, usual: string | null | undefined, attributes?: import("../parts/dom.js").Attributes]} Field */
 
@@ -61,6 +63,18 @@ function bodyOf(values) {
   };
 }
 
+/**
+ * Whether the limit of a refusal applies to its caller's requests for a model.
+ * @param {import("../app/types.js").Sums["by"]} refusal
+ * @param {string} model
+ */
+export async function meetsLimit({ tenant, user, key, limit }, model) {
+  const body = bodyOf({ tenant: tenant ?? "", user: user ?? "", key: key ?? "", model, route: usualRoute(), input: "1" });
+  /** @type {Explanation | undefined} */
+  const answer = await send("POST", "explain", body).catch(() => undefined);
+  return answer?.skipped.every((skipped) => skipped.limit !== limit) ?? false;
+}
+
 /** @param {ExplainedLimit | undefined} explained */
 function raiseRow(explained) {
   if (!explained?.quota) return null;
@@ -73,8 +87,10 @@ function raiseRow(explained) {
  * The record does not have the size of a refused request, so the question may be about a smaller one.
  * @param {string} limit
  * @param {ExplainedLimit | undefined} explained
+ * @param {boolean} isSkipped
  */
-function earlierRefusal(limit, explained) {
+function earlierRefusal(limit, explained, isSkipped) {
+  if (!explained && !isSkipped) return h("b", {}, `The limit ${legible(limit)} has refused requests. A request of the size above would pass now.`);
   if (!explained) return h("b", {}, `The limit ${legible(limit)} has refused requests, but does not apply to this question.`);
   const { quota } = explained;
   const left = quota && quota.remaining !== null && `It has ${leftText(quota.remaining, quota.unit)} left for ${whoText(explained)}. `;
@@ -86,11 +102,36 @@ function earlierRefusal(limit, explained) {
 }
 
 /**
+ * @param {import("../app/types.js").Amount | null} amount
+ * @param {string} unit
+ * @param {typeof figure} format For what is not money.
+ */
+const amountCell = (amount, unit, format) => (unit === "micros" && amount !== null ? unroundedFigure(amount, me.currency) : format(amount, unit));
+
+/**
+ * @param {ExplainedStop} stop
+ * @param {boolean} hasFallback
+ * @param {import("../parts/dom.js").Child[]} more
+ */
+function stopNote(stop, hasFallback, ...more) {
+  const limit = stop.upstream ? [`the quota ${stop.limit} of the upstream `, name(stop.upstream)] : `the limit ${stop.limit}`;
+  const waitMs = Number(stop.wait_max_ms);
+  return callout(
+    waitMs > 0 || hasFallback ? "warn" : "bad",
+    h("b", {}, waitMs > 0 ? "It would wait for " : "It would be refused by ", limit, "."),
+    Number(stop.waiting) > 0 && h("span", {}, `${waitingText(stop)}.`),
+    waitMs > 0 && h("span", {}, `It can wait for at most ${duration(waitMs)}.`, !hasFallback && " A request that does not wait is refused."),
+    hasFallback && h("span", {}, "A fallback may answer it instead."),
+    more,
+  );
+}
+
+/**
  * @param {Explanation} explanation
  * @param {string} model
  * @param {string | null} refusedBy The limit of the refusal that is being checked.
  */
-function verdict({ admitted, lane, refusal, limits, skipped, unpriced, warning }, model, refusedBy) {
+function verdict({ admitted, lane, refusal, limits, skipped, stop, unpriced, warning }, model, refusedBy) {
   if (unpriced && !BEFORE_PRICE.includes(refusal?.reason ?? ""))
     return callout("bad", h("b", {}, "It would be refused."), row(h("span", {}, name(model), " has no price."), setPriceButton(model)));
   const shadow = lane === "shadow" && h("span", {}, "This is the decision of the shadow lane, which refuses nothing.");
@@ -100,8 +141,8 @@ function verdict({ admitted, lane, refusal, limits, skipped, unpriced, warning }
     : isForEver && h("span", {}, "The limit never resets.");
   const open = skipped.filter(({ why }) => askedLabels().some((label) => why.endsWith(`no label ${label}`))).map(({ limit }) => limit);
   const unasked = open.length > 0 && h("span", {}, `Not checked, because the question lacks their label: ${open.join(", ")}.`);
-  const refuser = limits.find(({ limit }) => limit === (refusal?.limit ?? refusedBy));
-  const earlier = refusedBy && refuser?.quota?.limit !== null && earlierRefusal(refusedBy, refuser);
+  const refuser = limits.find(({ limit }) => limit === (stop?.limit ?? refusal?.limit ?? refusedBy));
+  const earlier = refusedBy && refuser?.quota?.limit !== null && earlierRefusal(refusedBy, refuser, skipped.some(({ limit }) => limit === refusedBy));
   const warnings = (warning?.split("\n") ?? []).map((line) => h("span", {}, sentence(inMoney(line))));
   const said = admitted
     ? callout(earlier || warning ? "warn" : "good", earlier || h("b", {}, "It would pass."), ...warnings, unasked, shadow)
@@ -114,16 +155,20 @@ function verdict({ admitted, lane, refusal, limits, skipped, unpriced, warning }
         shadow,
         refusal?.limit && !refuser?.quota?.frozen && raiseRow(refuser),
       );
+  const waitsFor = stop && Number(stop.wait_max_ms) > 0 && stop.limit;
+  const stopped = stop && (waitsFor || stop.upstream) && stopNote(stop, admitted, warnings, shadow, raiseRow(refuser));
   const rows = table("Limits of this request", limits, [
     { title: "Limit", cell: (line) => line.limit },
     { title: "For", kind: "minor", cell: (line) => (line.tenant || line.labels ? whoLink(line) : "all tenants") },
-    { title: "Left", kind: "number", cell: ({ quota }) => quota && leftText(quota.remaining, quota.unit) },
-    { title: "Asked", kind: "number", cell: ({ quota, asked }) => quota && asked !== null && figure(asked, quota.unit) },
+    { title: "Left", kind: "number", cell: ({ quota }) => quota && amountCell(quota.remaining, quota.unit, leftText) },
+    { title: "Asked", kind: "number", cell: ({ quota, asked }) => quota && asked !== null && amountCell(asked, quota.unit, figure) },
     {
       title: "Verdict",
       kind: "number",
-      cell: ({ refuses, asked }) =>
-        refuses ? badge(`refuses: ${refuses}`, "bad") : asked === null ? soft("not asked") : badge("fits", "good"),
+      cell: ({ limit, refuses, asked }) => {
+        if (limit === waitsFor) return badge("waits", "warn");
+        return refuses ? badge(`refuses: ${refuses}`, "bad") : asked === null ? soft("not asked") : badge("fits", "good");
+      },
     },
   ]);
   const others = h(
@@ -132,7 +177,7 @@ function verdict({ admitted, lane, refusal, limits, skipped, unpriced, warning }
     h("summary", {}, "Limits that do not apply"),
     facts(skipped.map(({ limit, why }) => [limit, why])),
   );
-  return [said, limits.length > 0 && rows, skipped.length > 0 && others];
+  return [stopped || said, limits.length > 0 && rows, skipped.length > 0 && others];
 }
 
 /** @param {URLSearchParams} parameters */

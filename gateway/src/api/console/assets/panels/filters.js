@@ -99,7 +99,9 @@ export function filterButton(filters) {
       ...labelColumns(),
       ...cost,
       ["tokens>=", `${unitName("tokens")}, at least`],
-      ["duration_ms>=", "duration in ms, at least"],
+      ["total_ms>=", "total time in ms, at least"],
+      ["waited_ms>=", "waiting time in ms, at least"],
+      ["duration_ms>=", "running time in ms, at least"],
     ]);
     const value = input("", { required: true });
     const add = () => {

@@ -15,7 +15,7 @@ import { exact, figure, isBucket, leftText, shortFigure, withUnit } from "../tex
 /** @import { Amount, Line } from "../app/types.js" */
 
 /** A limit is near its end from here on, also if the plan gives it no thresholds. */
-const NEAR = 0.8;
+export const NEAR = 0.8;
 
 /** @param {Line} line */
 export const isTotal = (line) => line.epoch !== "continuous";
@@ -62,16 +62,23 @@ export function outlook(line, isShort = false) {
   const urgent = (text) => joined([h("b", { class: `toned ${toneOf(line)}` }, text), !isShort && resets]);
   if (line.frozen) return urgent("frozen");
   if (BigInt(line.debt) > 0n) return urgent(`${withUnit(line.debt, line.unit)} in debt`);
-  if (isUsedUp(line)) return urgent(BigInt(line.held) > 0n ? "the rest is held" : isBucket(line) ? "empty, and refilling" : "used up");
+  const heldText = line.unit === "slots" ? "all in use" : "the rest is held";
+  if (isUsedUp(line)) return urgent(BigInt(line.held) > 0n ? heldText : isBucket(line) ? "empty, and refilling" : "used up");
   const { runs_out_at: runsOut, at_reset: expected } = forecastOf(line) ?? {};
   if (runsOut) return urgent(["runs out ", time(runsOut)]);
   if (expected && line.reset_at) return [`about ${shortFigure(expected, line.unit)} by `, time(line.reset_at)];
   return resets || (line.unit === "slots" ? "at the same time" : "refills all the time");
 }
 
+/**
+ * A slot is never spent: it is in use while a request holds it.
+ * @param {Line} line
+ */
+const inUse = (line) => (line.unit === "slots" ? BigInt(line.used) + BigInt(line.held) : line.used);
+
 /** @param {Line} line */
 export const usedOf = (line) => [
-  h("b", {}, exact(isBucket(line) ? (line.remaining ?? 0) : line.used, line.unit)),
+  h("b", {}, exact(isBucket(line) ? (line.remaining ?? 0) : inUse(line), line.unit)),
   soft(" of ", withUnit(line.limit, line.unit).replace(/\.00\b/, ""), isBucket(line) && " available"),
 ];
 
@@ -113,12 +120,14 @@ function bar(line, title, about, beside, below) {
   const { model, route, region } = line.subject;
   const named = h("h3", {}, title, " ", h("small", {}, joined([about, name(model), name(route), name(region)])));
   const share = line.limit !== null && !isBucket(line) && h("b", { class: `toned ${toneOf(line)}` }, percent(line.ratio));
+  // The percentage counts what is held, so the figures beside it must too.
+  const held = line.unit !== "slots" && BigInt(line.held) > 0n && soft(`, and ${figure(line.held, line.unit)} held`);
   return h(
     "li",
     { class: "limit" },
     h("div", { class: "top" }, named, share),
     limitMeter(line),
-    row(h("span", {}, usedOf(line)), beside),
+    row(h("span", {}, usedOf(line), held), beside),
     below,
   );
 }
@@ -132,7 +141,6 @@ export function limitBars(lines) {
     const { unit, remaining } = line;
     const rest = [
       remaining !== null && !isUsedUp(line) && !isBucket(line) && `${leftText(remaining, unit)} left`,
-      BigInt(line.held) > 0n && `${figure(line.held, unit)} held`,
       BigInt(line.disputed) > 0n && `${figure(line.disputed, unit)} disputed`,
       outlook(line),
     ];

@@ -1,25 +1,28 @@
 // The days that a view is about. They are days of UTC, so that everybody who opens an address sees the same sums.
-// A list of requests can be about some minutes instead.
+// A view can be about the last hour or the last 24 hours instead, and a list of requests about some minutes.
 
-import { change } from "../app/address.js";
+import { change, refresh } from "../app/address.js";
 import { onLack } from "../app/api.js";
-import { now } from "../app/session.js";
+import { beganMs, now } from "../app/session.js";
 import { callout } from "../parts/blocks.js";
 import { button, field, form, inline, input, menu } from "../parts/controls.js";
 import { openDialog } from "../parts/dialog.js";
 import { h, replace } from "../parts/dom.js";
 import { LOCALE } from "../text/amounts.js";
-import { DAY_MS, HOUR_MS, MINUTE_MS } from "../text/times.js";
+import { DAY_MS, HOUR_MS, MINUTE_MS, time } from "../text/times.js";
 
 /**
  * @typedef {object} Range
  * @property {string} id One of the presets, or `custom`.
  * @property {number} fromMs
- * @property {number} untilMs The end of the last day.
+ * @property {number} untilMs The end of the last day, or of the current interval.
+ * @property {"minute" | "hour"} [interval] Only a range that moves with the clock has it.
  */
 
 /** @type {import("../parts/controls.js").Options} */
 const PRESETS = [
+  ["1h", "Last hour"],
+  ["24h", "Last 24 hours"],
   ["1d", "Today"],
   ["7d", "Last 7 days"],
   ["30d", "Last 30 days"],
@@ -28,6 +31,8 @@ const PRESETS = [
   ["last-month", "Last month"],
   ["custom", "Other dates"],
 ];
+
+const RECENT_NAMES = { minute: "last hour", hour: "last 24 hours" };
 
 /** @param {number} ms */
 const dayOf = (ms) => new Date(ms).toISOString().slice(0, 10);
@@ -43,13 +48,34 @@ const monthStart = (ms, later) => Date.UTC(new Date(ms).getUTCFullYear(), new Da
 const readDay = (text) => (text && /^2\d{3}-\d\d-\d\d$/.test(text) ? Date.parse(text) : NaN);
 
 /**
- * @param {URLSearchParams} parameters
+ * @param {string} id `1h` or `24h`.
  * @returns {Range}
  */
-export function rangeOf(parameters) {
+export function recentRange(id, atMs = now()) {
+  const intervalMs = id === "1h" ? MINUTE_MS : HOUR_MS;
+  const untilMs = (Math.floor(atMs / intervalMs) + 1) * intervalMs;
+  return { id, fromMs: untilMs - parseInt(id) * HOUR_MS, untilMs, interval: id === "1h" ? "minute" : "hour" };
+}
+
+/**
+ * The shortest preset that has all usage so far, or else 30 days.
+ * @param {"minute" | "hour"} finest What the view's plots can show.
+ */
+export function presetForAge(finest) {
+  const presets = finest === "minute" ? ["1h", "24h", "7d"] : ["24h", "7d"];
+  return presets.find((id) => rangeOf(new URLSearchParams(), id).fromMs <= beganMs) ?? "30d";
+}
+
+/**
+ * @param {URLSearchParams} parameters
+ * @param {string} [usual] The preset if the address has none.
+ * @returns {Range}
+ */
+export function rangeOf(parameters, usual = "30d") {
   const [from, to] = [readDay(parameters.get("from")), readDay(parameters.get("to"))];
   if (!Number.isNaN(from + to)) return { id: "custom", fromMs: Math.min(from, to), untilMs: Math.max(from, to) + DAY_MS };
-  const id = PRESETS.find(([known]) => known !== "custom" && known === parameters.get("range"))?.[0] ?? "30d";
+  const id = PRESETS.find(([known]) => known !== "custom" && known === parameters.get("range"))?.[0] ?? usual;
+  if (id === "1h" || id === "24h") return recentRange(id);
   if (id === "month") return { id, fromMs: monthStart(now(), 0), untilMs: monthStart(now(), 1) };
   if (id === "last-month") return { id, fromMs: monthStart(now(), -1), untilMs: monthStart(now(), 0) };
   const untilMs = Date.parse(dayOf(now())) + DAY_MS;
@@ -60,22 +86,23 @@ export function rangeOf(parameters) {
  * For the API.
  * @param {Range} range
  */
-export const rangeQuery = ({ fromMs, untilMs }) => ({ from: dayOf(fromMs), until: dayOf(untilMs) });
+export const rangeQuery = (range) => (range.interval ? minutesQuery(range) : { from: dayOf(range.fromMs), until: dayOf(range.untilMs) });
 
 /**
  * For the address of another view.
  * @param {Range} range
  */
 export function rangeParameters({ id, fromMs, untilMs }) {
-  if (id === "custom") return { range: null, from: dayOf(fromMs), to: dayOf(untilMs - DAY_MS) };
-  return { range: id === "30d" ? null : id, from: null, to: null };
+  if (id === "custom") return { range: null, from: dayOf(fromMs), to: dayOf(untilMs - 1) };
+  return { range: id, from: null, to: null };
 }
 
 /** @param {Intl.DateTimeFormatOptions} options */
 const inUtc = (options) => new Intl.DateTimeFormat(LOCALE, { ...options, timeZone: "UTC" });
 
 /** @param {Range} range */
-export function rangeText({ fromMs, untilMs }) {
+export function rangeText({ fromMs, untilMs, interval }) {
+  if (interval) return `The ${RECENT_NAMES[interval]} (${new Intl.DateTimeFormat().resolvedOptions().timeZone})`;
   return `${inUtc({ dateStyle: "medium" }).formatRange(fromMs, untilMs - DAY_MS)} (UTC)`;
 }
 
@@ -93,6 +120,12 @@ const instantText = (instant) => `${inUtc({ dateStyle: "medium", timeStyle: "sho
 
 /** Such as `since Nov 3, 2026, 14:05 UTC`, if the figures that the view has read begin late. */
 export const coveredSince = () => covered.from && `since ${instantText(covered.from)}`;
+
+/**
+ * The end of a sentence such as "Nothing was used".
+ * @param {Range} range
+ */
+export const duringText = ({ interval }) => coveredSince() ?? (interval ? `in the ${RECENT_NAMES[interval]}` : "on these days");
 
 /** Appears if the usage record lacks some of the time that a view reads. Call it before the view is made. */
 export function coverageBanner() {
@@ -115,6 +148,15 @@ export function coverageBanner() {
     banner.hidden = false;
   });
   return banner;
+}
+
+/**
+ * Stands between the figures that update themselves and those that do not.
+ * @param {Range} range
+ */
+export function snapshotNote({ interval }) {
+  const at = time(new Date(now()).toISOString(), "second");
+  return interval && h("small", {}, "The figures above update themselves. The sums below are from ", at, ".", button("Update sums", refresh, { class: "quiet" }));
 }
 
 /** @param {Range} range */
@@ -141,6 +183,12 @@ export function rangePicker(range) {
 
 /** @type {Record<string, { keyLength: number, next: (ms: number) => number, short: Intl.DateTimeFormatOptions, long: Intl.DateTimeFormatOptions }>} */
 const STEPS = {
+  minute: {
+    keyLength: 16,
+    next: (ms) => ms + MINUTE_MS,
+    short: { timeStyle: "short", hourCycle: "h23" },
+    long: { timeStyle: "short", hourCycle: "h23" },
+  },
   hour: {
     keyLength: 13,
     next: (ms) => ms + HOUR_MS,
@@ -164,14 +212,18 @@ const STEPS = {
 /**
  * The columns of a plot. A report's value for the step begins with the key of its column. The time before the record has none.
  * @param {Range} range
+ * @param {string} [ownStep] In place of the step that a report would have.
  */
-export function columnsOf({ fromMs, untilMs }) {
+export function columnsOf({ fromMs, untilMs, interval }, ownStep) {
   const days = (untilMs - fromMs) / DAY_MS;
-  const step = days <= 2 ? "hour" : days <= 124 ? "day" : "month";
+  const step = ownStep ?? (days <= 2 ? "hour" : days <= 124 ? "day" : "month");
   const { keyLength, next } = STEPS[step];
-  const [short, long] = [inUtc(STEPS[step].short), inUtc(STEPS[step].long)];
+  const timeZone = interval ? undefined : "UTC";
+  const short = new Intl.DateTimeFormat(LOCALE, { ...STEPS[step].short, timeZone });
+  const long = new Intl.DateTimeFormat(LOCALE, { ...STEPS[step].long, timeZone });
+  const startMs = step === "hour" ? fromMs - (fromMs % HOUR_MS) : fromMs;
   const columns = [];
-  for (let ms = fromMs; ms < untilMs; ms = next(ms)) {
+  for (let ms = startMs; ms < untilMs; ms = next(ms)) {
     if (covered.from && next(ms) <= Date.parse(covered.from)) continue;
     columns.push({ key: new Date(ms).toISOString().slice(0, keyLength), short: short.format(ms), long: long.format(ms) });
   }

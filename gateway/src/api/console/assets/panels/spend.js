@@ -16,7 +16,7 @@ import { capital, name } from "../text/names.js";
 import { DAY_MS } from "../text/times.js";
 import { exact, unitTitle, withUnit } from "../text/units.js";
 import { fitsRefusals, hasColumn, narrowed, selection } from "./filters.js";
-import { columnsOf, coveredSince, rangeParameters, rangeQuery, rangeText } from "./range.js";
+import { columnsOf, coveredSince, duringText, rangeParameters, rangeQuery, rangeText } from "./range.js";
 import { SERIES_MAX, grouped, isForeign, plotOf, report, total, wholeReport } from "./sums.js";
 
 /** @import { Measure, Sums } from "../app/types.js" */
@@ -94,7 +94,7 @@ function showTable(range, filters, column, title) {
   });
   const act = async () => {
     const days = rangeQuery(range);
-    await download(`usage-by-${title}-${days.from}.csv`, "usage/report", { ...days, ...selection(filters), by: column, format: "csv" });
+    await download(`usage-by-${title}-${days.from.slice(0, 10)}.csv`, "usage/report", { ...days, ...selection(filters), by: column, format: "csv" });
     return "The file is saved.";
   };
   ask({
@@ -136,7 +136,7 @@ export function spendPanel({ parameters, range, filters, splits, advice, open })
     const note =
       (await lines).some(isForeign) &&
       callout("warn", "Some of this usage was booked in another currency. The sums of money leave it out; the CSV file has it.");
-    const none = empty(`Nothing was used ${coveredSince() ?? "on these days"}`, advice);
+    const none = empty(`Nothing was used ${duringText(range)}`, advice);
     return [note, plot.series.length > 0 ? columnPlot(plot) : none, leftOut((await whole).adjustments)];
   });
   const ranked = loaded(async () => {

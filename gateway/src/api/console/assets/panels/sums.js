@@ -4,7 +4,7 @@ import { get } from "../app/api.js";
 import { me } from "../app/session.js";
 import { sum } from "../parts/plot.js";
 import { legible } from "../text/names.js";
-import { figure, shortFigure } from "../text/units.js";
+import { exact, figure, shortFigure } from "../text/units.js";
 import { selection } from "./filters.js";
 import { columnsOf, rangeQuery } from "./range.js";
 
@@ -93,6 +93,7 @@ export function plotOf(name, range, lines, column, measure) {
     columns,
     series,
     show: (/** @type {bigint} */ value) => figure(value, measure),
+    showCell: (/** @type {bigint} */ value) => exact(value, measure),
     showShort: (/** @type {number} */ value) => shortFigure(value, measure),
   };
 }

@@ -2,6 +2,7 @@
 
 import { percent } from "../text/amounts.js";
 import { h } from "./dom.js";
+import { alignMoney } from "./money.js";
 
 /** @import { Child } from "./dom.js" */
 
@@ -31,5 +32,6 @@ export function ranking(entries, whole) {
     const share = h("small", { class: "share" }, whole > 0n && percent(Number(value) / Number(whole)));
     return h("li", {}, h("div", {}, h("span", {}, name), shown, share), meter(colour, { used: Number(value) / most }));
   });
+  alignMoney(lines);
   return h("ol", { class: "ranking" }, lines);
 }

@@ -1,6 +1,7 @@
 // Stacked columns over time. The pointer or the arrow keys show the figures of one column, and a table has them all.
 
-import { h, replace, svg } from "./dom.js";
+import { h, patch, replace, svg } from "./dom.js";
+import { alignMoney } from "./money.js";
 import { table } from "./table.js";
 
 /**
@@ -16,7 +17,9 @@ import { table } from "./table.js";
  * @property {{ short: string, long: string }[]} columns
  * @property {Series[]} series
  * @property {(value: bigint) => string} show
+ * @property {(value: bigint) => import("./dom.js").Child} [showCell] For figures that stand below each other.
  * @property {(value: number) => string} showShort For the axis.
+ * @property {boolean} [isOverlaid] The series have no sum. Each stands in front of the one before.
  */
 
 const MARGIN = { top: 8, bottom: 22 };
@@ -40,10 +43,10 @@ function stepFor(most) {
  * @param {number} width
  * @param {number} height
  */
-function draw({ columns, series, showShort }, width, height) {
+function draw({ columns, series, showShort, isOverlaid }, width, height) {
   // A correction can make a value negative. It has no height, and the figures show it.
   const heights = columns.map((_, at) => series.map(({ values }) => Math.max(0, Number(values[at]))));
-  const most = Math.max(1, ...heights.map((parts) => parts.reduce((all, part) => all + part, 0)));
+  const most = Math.max(1, ...heights.map((parts) => (isOverlaid ? Math.max(...parts) : parts.reduce((all, part) => all + part, 0))));
   const step = stepFor(most);
   const ticks = Array.from({ length: Math.ceil(most / step) + 1 }, (_, at) => at * step);
   const left = 10 + LETTER_PX * Math.max(...ticks.map((tick) => showShort(tick).length));
@@ -62,7 +65,7 @@ function draw({ columns, series, showShort }, width, height) {
     const middle = left + (at + 0.5) * pitch;
     let y = floor;
     const rectangles = parts.map((part, of) => {
-      y -= part * scale;
+      y = (isOverlaid ? floor : y) - part * scale;
       const box = { x: middle - thickness / 2, y, width: thickness, height: Math.max(0.75, part * scale - 1) };
       return part > 0 && svg("rect", { ...box, rx: 1.5, class: series[of].colour });
     });
@@ -80,51 +83,64 @@ const key = ({ name, colour }) => [h("i", { class: `swatch ${colour}` }), h("bdi
  * @param {Plot} plot
  * @param {number} at
  */
-function figuresOf({ columns, series, show }, at) {
+function figuresOf({ columns, series, show, showCell = show, isOverlaid }, at) {
   const parts = series.length > 1 ? series.filter(({ values }) => values[at] !== 0n) : [];
-  return [
-    h("p", {}, h("b", {}, columns[at].long), h("b", {}, show(sum(series.map(({ values }) => values[at]))))),
-    parts.map((part) => h("p", {}, key(part), h("span", {}, show(part.values[at])))),
+  const lines = [
+    h("p", {}, h("b", {}, columns[at].long), h("b", {}, !isOverlaid && showCell(sum(series.map(({ values }) => values[at]))))),
+    ...parts.map((part) => h("p", {}, key(part), h("span", {}, showCell(part.values[at])))),
   ];
+  alignMoney(lines);
+  return lines;
 }
 
 /** @param {Plot} plot */
-function asTable({ name, columns, series, show }) {
-  const details = h("details", {}, h("summary", {}, "Show as a table"));
+function asTable({ name, columns, series, show, showCell = show, isOverlaid }) {
   /** @type {import("./table.js").Column<number>[]} */
   const figures = series.map((one) => ({
     title: one.name,
     kind: "number",
-    cell: (at) => show(one.values[at]),
-    sum: show(sum(one.values)),
+    cell: (at) => showCell(one.values[at]),
+    sum: !isOverlaid && showCell(sum(one.values)),
   }));
-  const fill = () =>
-    details.append(table(name, [...columns.keys()], [{ title: "Time", cell: (at) => columns[at].long, sum: "Total" }, ...figures]));
-  details.addEventListener("toggle", fill, { once: true });
-  return details;
+  return table(name, [...columns.keys()], [{ title: "Time", cell: (at) => columns[at].long, sum: !isOverlaid && "Total" }, ...figures]);
 }
 
 /**
  * @param {Plot} plot
  * @param {{ isLow?: boolean }} [options]
  */
-export function columnPlot(plot, { isLow = false } = {}) {
+export function columnPlot(plot, options) {
+  const { element, update } = updatablePlot(plot.name, options);
+  update(plot);
+  return element;
+}
+
+/**
+ * A plot that keeps its focus, its chosen column and its open table when it gets new figures.
+ * @param {string} name
+ * @param {{ isLow?: boolean }} [options]
+ */
+export function updatablePlot(name, { isLow = false } = {}) {
   const tip = h("div", { class: "tip", "aria-live": "polite" });
-  const label = `${plot.name}. The arrow keys move through the columns.`;
-  const area = h("div", { class: isLow ? "plot low" : "plot", tabindex: 0, role: "group", "aria-label": label });
-  const last = plot.columns.length - 1;
+  const label = `${name}. The arrow keys move through the columns.`;
+  const area = h("div", { class: isLow ? "plot low" : "plot", tabindex: 0, role: "group", "aria-label": label }, tip);
+  const legend = h("ul", { class: "legend late" });
+  const rows = h("div");
+  const details = h("details", {}, h("summary", {}, "Show as a table"), rows);
+  /** @type {Plot | undefined} */
+  let plot;
   /** @type {ReturnType<typeof draw> | undefined} */
   let drawn;
-  let chosen = last;
+  let chosen = Infinity;
 
   /** @param {number} at */
   const choose = (at) => {
-    if (!drawn) return;
-    chosen = Math.max(0, Math.min(last, at));
+    if (!plot || !drawn) return;
+    chosen = Math.max(0, Math.min(plot.columns.length - 1, at));
     const x = drawn.left + chosen * drawn.pitch;
     drawn.cursor.setAttribute("x", String(x));
     drawn.cursor.setAttribute("width", String(drawn.pitch));
-    replace(tip, figuresOf(plot, chosen));
+    patch(tip, figuresOf(plot, chosen));
     const beside = x > area.clientWidth / 2 ? x - tip.offsetWidth - 6 : x + drawn.pitch + 6;
     tip.style.left = `${Math.max(0, Math.min(area.clientWidth - tip.offsetWidth, beside))}px`;
   };
@@ -136,7 +152,7 @@ export function columnPlot(plot, { isLow = false } = {}) {
     if (drawn) choose(Math.floor((event.clientX - area.getBoundingClientRect().left - drawn.left) / drawn.pitch));
   });
   area.addEventListener("keydown", (event) => {
-    const to = { ArrowLeft: chosen - 1, ArrowRight: chosen + 1, Home: 0, End: last }[event.key];
+    const to = { ArrowLeft: chosen - 1, ArrowRight: chosen + 1, Home: 0, End: Infinity }[event.key];
     if (event.key === "Escape") leave();
     if (to === undefined) return;
     event.preventDefault();
@@ -146,18 +162,23 @@ export function columnPlot(plot, { isLow = false } = {}) {
   area.addEventListener("pointerleave", leave);
   area.addEventListener("blur", leave);
   // The picture is drawn in pixels, so that its text has the same size on every screen.
-  new ResizeObserver(() => {
-    if (area.clientWidth === 0) return;
+  const redraw = () => {
+    if (!plot || area.clientWidth === 0) return;
+    drawn?.picture.remove();
     drawn = draw(plot, area.clientWidth, area.clientHeight);
-    replace(area, drawn.picture, tip);
-  }).observe(area);
+    area.prepend(drawn.picture);
+    if (tip.hasChildNodes()) choose(chosen);
+  };
+  new ResizeObserver(redraw).observe(area);
+  const fillTable = () => patch(rows, details.open && plot && asTable(plot));
+  details.addEventListener("toggle", fillTable);
 
-  const legend =
-    plot.series.length > 1 &&
-    h(
-      "ul",
-      { class: "legend" },
-      plot.series.map((series) => h("li", {}, key(series))),
-    );
-  return h("figure", {}, area, h("div", { class: "below" }, legend, asTable(plot)));
+  /** @param {Plot} next */
+  const update = (next) => {
+    plot = next;
+    patch(legend, next.series.length > 1 && next.series.map((series) => h("li", {}, key(series))));
+    fillTable();
+    redraw();
+  };
+  return { element: h("figure", {}, area, h("div", { class: "below" }, legend, details)), update };
 }

@@ -74,6 +74,12 @@ export function price(digits, currency, placesMin = 2) {
  */
 export const exactMoney = (micros, currency) => price(decimal(micros), currency);
 
+/** @param {bigint} micros */
+const isSmall = (micros) => micros > -SMALL && micros < SMALL;
+
+/** @param {bigint} micros */
+const roundToCent = (micros) => ((micros + (micros < 0n ? -CENT : CENT) / 2n) / CENT) * CENT;
+
 /**
  * Money to the cent. A small amount has all its digits.
  * @param {Amount} micros
@@ -81,9 +87,30 @@ export const exactMoney = (micros, currency) => price(decimal(micros), currency)
  */
 export function money(micros, currency) {
   const value = BigInt(micros);
-  if (value > -SMALL && value < SMALL) return exactMoney(value, currency);
-  const half = value < 0n ? -CENT / 2n : CENT / 2n;
-  return exactMoney(((value + half) / CENT) * CENT, currency);
+  return exactMoney(isSmall(value) ? value : roundToCent(value), currency);
+}
+
+/**
+ * A column of decimal numbers, each with as many places as the longest needs.
+ * @param {{ value: string, currency?: string }[]} prices
+ */
+export function formatPrices(prices) {
+  const places = Math.max(2, ...prices.map(({ value }) => /\.(\d*?)0*$/.exec(value)?.[1].length ?? 0));
+  return prices.map(({ value, currency }) => price(value, currency, places));
+}
+
+/**
+ * A column of millionths: to the cent, unless all are small. Only nothing is shown as zero.
+ * @param {{ value: Amount, currency?: string }[]} sums
+ */
+export function formatSums(sums) {
+  if (sums.every(({ value }) => isSmall(BigInt(value)))) return formatPrices(sums.map((sum) => ({ ...sum, value: decimal(sum.value) })));
+  return sums.map(({ value, currency }) => {
+    const micros = BigInt(value);
+    const rounded = roundToCent(micros);
+    if (rounded !== 0n || micros === 0n) return exactMoney(rounded, currency);
+    return micros > 0n ? `<${exactMoney(CENT, currency)}` : `>${exactMoney(-CENT, currency)}`;
+  });
 }
 
 /**

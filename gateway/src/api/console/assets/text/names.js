@@ -7,6 +7,8 @@ import { h, joined, replace } from "../parts/dom.js";
 /** @import { Labels, Who } from "../app/types.js" */
 
 const LETTERS_MAX = 80;
+/** A table may break a word of this length at any letter. */
+const LONG_WORD = /\S{15}/;
 
 /**
  * Shows control characters and those that turn the direction of writing as `\u202e`.
@@ -26,7 +28,7 @@ export function legible(text) {
 }
 
 /** @param {string | null | undefined} text */
-export const name = (text) => text && h("bdi", { title: legible(text) !== text && text }, legible(text));
+export const name = (text) => text && h("bdi", { class: LONG_WORD.test(legible(text)) && "long", title: legible(text) !== text && text }, legible(text));
 
 /** @param {string} text */
 export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);

@@ -2,6 +2,7 @@
 
 import { me } from "../app/session.js";
 import { h } from "../parts/dom.js";
+import { sumFigure } from "../parts/money.js";
 import { count, counted, decimal, exactMoney, money, shortCount, shortMoney, spendable } from "./amounts.js";
 import { capital } from "./names.js";
 
@@ -45,8 +46,9 @@ export const leftText = (amount, unit) => withUnit(amount !== null && unit === "
  * @param {string} unit
  * @param {string} [text]
  */
-export function exact(amount, unit, text = figure(amount, unit)) {
-  return h("span", { title: unit === "micros" ? exactMoney(amount, me.currency) : count(amount) }, text);
+export function exact(amount, unit, text) {
+  if (unit === "micros" && text === undefined) return sumFigure(amount, me.currency);
+  return h("span", { title: unit === "micros" ? exactMoney(amount, me.currency) : count(amount) }, text ?? count(amount));
 }
 
 /**

@@ -9,7 +9,8 @@ import { firstSteps } from "../panels/first-steps.js";
 import { freezeNotes } from "../panels/freezes.js";
 import { keyTable } from "../panels/keys.js";
 import { forecastOf, limitBars, toneOf } from "../panels/limits.js";
-import { rangeOf, rangePicker } from "../panels/range.js";
+import { presetForAge, rangeOf, rangePicker } from "../panels/range.js";
+import { ratesCard, ratesFeed } from "../panels/rates.js";
 import { clientSettings } from "../panels/settings.js";
 import { spendPanel } from "../panels/spend.js";
 import { blockNotes, lateRefusals } from "../panels/standing.js";
@@ -86,7 +87,7 @@ export function mine(parameters) {
     const start = may("listBalances") && h("a", { class: "button", href: addressOf("overview") }, "Go to the overview");
     return [heading("Mine", ""), empty("You have no budget of your own", "This view is for people who belong to a tenant.", start)];
   }
-  const range = rangeOf(parameters);
+  const range = rangeOf(parameters, presetForAge("hour"));
   const filters = filtersFor({ tenant: me.tenant, user: me.user });
   const advice = "Send a request with one of your keys. It appears here when it ends.";
   const spend = spendPanel({ parameters, range, filters, splits: [["model", "model"], ["key", "key"], ...labelColumns()], advice });
@@ -102,6 +103,7 @@ export function mine(parameters) {
     me.freezes.length > 0 && load(stack(), () => freezeNotes(me.freezes)),
     load(h("div", { class: "late" }), firstSteps),
     card("What I have left", limits),
+    ratesCard(ratesFeed(me.tenant)),
     spend,
     columns(keysCard(), card("Settings to paste", clientSettings())),
   ];

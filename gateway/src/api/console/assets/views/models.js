@@ -3,14 +3,17 @@
 import { addressOf, refresh, remember } from "../app/address.js";
 import { get, send } from "../app/api.js";
 import { may, me } from "../app/session.js";
+import { activityPanel } from "../panels/activity.js";
 import { lacksPrice, maySetPrice, priceAnyModel, pricesOf, setPrice } from "../panels/prices.js";
-import { rangeOf, rangeParameters, rangePicker, rangeText } from "../panels/range.js";
+import { presetForAge, rangeOf, rangeParameters, rangePicker, rangeText, snapshotNote } from "../panels/range.js";
+import { ratesCard, ratesFeed } from "../panels/rates.js";
 import { grouped, report, total } from "../panels/sums.js";
 import { badge, callout, card, empty, heading, row, soft, stack } from "../parts/blocks.js";
 import { button, rowButton } from "../parts/controls.js";
 import { openDialog } from "../parts/dialog.js";
 import { h, joined } from "../parts/dom.js";
 import { loaded, searched } from "../parts/loading.js";
+import { priceFigure } from "../parts/money.js";
 import { snippet } from "../parts/snippet.js";
 import { table } from "../parts/table.js";
 import { count, counted, percent, price } from "../text/amounts.js";
@@ -144,7 +147,7 @@ async function readModels(range) {
 function modelTable(found, range) {
   if (found.length === 0) return empty("No such model", "A model appears here with its price, or with its first request.");
   /** @type {(title: string, id: "input" | "output") => import("../parts/table.js").Column<(typeof found)[number]>} */
-  const prices = (title, id) => ({ title, kind: "number minor", cell: (one) => one.price && price(one.price[id], me.currency) });
+  const prices = (title, id) => ({ title, kind: "number minor", cell: (one) => one.price && priceFigure(one.price[id], me.currency) });
   /** @param {(typeof found)[number]} one */
   const title = (one) => {
     const link = one.lines && h("a", { href: addressOf("requests", { model: one.model, ...rangeParameters(range) }) }, name(one.model));
@@ -166,7 +169,7 @@ function modelTable(found, range) {
 
 /** @param {URLSearchParams} parameters */
 export function models(parameters) {
-  const range = rangeOf(parameters);
+  const range = rangeOf(parameters, presetForAge("minute"));
   const all = me.plan ? readModels(range) : Promise.resolve([]);
   /** @param {string} text */
   const find = async (text) => modelTable((await all).filter(({ model }) => model.toLowerCase().includes(text.toLowerCase())), range);
@@ -174,6 +177,9 @@ export function models(parameters) {
   box.addEventListener("input", () => remember({ search: box.value || null }));
   return [
     heading("Models", rangeText(range), rangePicker(range)),
+    ratesCard(ratesFeed()),
+    activityPanel(range, {}, "model"),
+    snapshotNote(range),
     card("Upstreams", loaded(upstreamTable), may("applyPlan") && button("Add an upstream", explainUpstreams)),
     card("Prices and spend", stack(results), box, maySetPrice() && button("Price a model", priceAnyModel)),
   ];

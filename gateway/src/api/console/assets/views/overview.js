@@ -1,15 +1,17 @@
-// Spend, forecasts, who is near a limit, and what needs a person.
+// What happens now, spend, forecasts, who is near a limit, and what needs a person.
 
 import { addressOf, addressWith } from "../app/address.js";
 import { absent, get } from "../app/api.js";
 import { may, me } from "../app/session.js";
+import { activityPanel } from "../panels/activity.js";
 import { attentionCard } from "../panels/attention.js";
 import { chips, filterButton, filtersOf, labelColumns } from "../panels/filters.js";
 import { isTotal, subjectBars, toneOf } from "../panels/limits.js";
-import { rangeOf, rangePicker, rangeText } from "../panels/range.js";
+import { presetForAge, rangeOf, rangePicker, rangeText, snapshotNote } from "../panels/range.js";
+import { balanceKey, isTight, rateBar, ratesCard, ratesFeed } from "../panels/rates.js";
 import { spendPanel } from "../panels/spend.js";
 import { card, empty, heading } from "../parts/blocks.js";
-import { h } from "../parts/dom.js";
+import { h, patch } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
 
 /** @import { Balances } from "../../generated/answers.js" */
@@ -46,23 +48,40 @@ function forecasts() {
   );
 }
 
-function nearLimits() {
+async function readNearBalances() {
+  /** @type {Balances} */
+  const { balances } = await get("balances", { most: 200 });
+  const near = balances.filter((line) => line.subject.tenant && toneOf({ ...line, frozen: false }));
+  // A run that has reached its cap stays full until it ends. Such runs must not hide the budgets that people live on.
+  return [...near.filter(({ reset_at }) => reset_at), ...near.filter(({ reset_at }) => !reset_at)].slice(0, NEAR_MAX);
+}
+
+/**
+ * Lines and shared rates follow the feed. The tenants' balances need a scan, so they are read once.
+ * @param {ReturnType<typeof ratesFeed>} feed
+ */
+function nearLimits(feed) {
   const content = loaded(async () => {
-    /** @type {Balances} */
-    const { balances } = await get("balances", { most: 200 });
-    const near = balances.filter((line) => line.subject.tenant && toneOf({ ...line, frozen: false }));
-    // A run that has reached its cap stays full until it ends. Such runs must not hide the budgets that people live on.
-    const lines = [...near.filter(({ reset_at }) => reset_at), ...near.filter(({ reset_at }) => !reset_at)].slice(0, NEAR_MAX);
-    return lines.length > 0
-      ? subjectBars(lines)
-      : empty("Nobody is near a limit", "Whoever has used 80%, or will run out early, appears here.");
+    const balances = await readNearBalances();
+    const list = subjectBars(balances);
+    list.classList.add("late");
+    const bars = new Map(balances.map((line, at) => [balanceKey(line.subject), list.children[at]]));
+    const current = h("div", { class: "late" });
+    const status = feed.watch("Lines", ({ rates }) => {
+      const tight = rates.filter(isTight).slice(0, NEAR_MAX);
+      for (const { subject } of tight) bars.get(balanceKey(subject))?.remove();
+      const none = !list.hasChildNodes() && empty("Nobody is near a limit", "Whoever waits in line, has used 80%, or will run out early, appears here.");
+      patch(current, tight.length > 0 ? h("ul", { class: "limits" }, tight.map((rate) => rateBar(rate))) : none);
+    });
+    return [status, current, list];
   });
   return card("Near a limit", content);
 }
 
 /** @param {URLSearchParams} parameters */
 export function overview(parameters) {
-  const range = rangeOf(parameters);
+  const range = rangeOf(parameters, presetForAge("minute"));
+  const rates = ratesFeed();
   const filters = filtersOf(parameters);
   /** @type {[string, string][]} */
   const all = [["tenant", "tenant"], ["model", "model"], ["user", "user"], ["key", "key"], ...labelColumns(), ["upstream", "upstream"]];
@@ -83,7 +102,9 @@ export function overview(parameters) {
         empty("No plan is active", "A plan has the limits. Without one, no request is admitted.", first),
       ),
     chips(filters),
+    range.interval && [activityPanel(range, filters), ratesCard(rates), snapshotNote(range)],
     spend,
-    h("div", { class: "columns three" }, forecasts(), nearLimits(), attentionCard()),
+    h("div", { class: "columns three" }, forecasts(), nearLimits(rates), attentionCard()),
+    !range.interval && ratesCard(rates),
   ];
 }

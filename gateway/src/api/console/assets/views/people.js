@@ -30,7 +30,14 @@ async function readRoster() {
   const stopped = new Set([...keys.entries.filter((key) => key.stopped), ...freezes.entries.filter(isOfPerson)].map(({ user }) => user));
   /** @param {Person | undefined} person */
   const isRemoved = (person) => Boolean(person?.removed && (person.frozen || stopped.has(person.user) || freezes.next));
-  return { keys, isRemoved };
+  // An import stores a person's name as the description of their key. The oldest key comes first.
+  /** @type {Map<string, Set<string>>} */
+  const descriptions = new Map();
+  for (const { user, description } of keys.entries.toSorted((one, other) => one.created_at.localeCompare(other.created_at))) {
+    if (user && description) descriptions.set(user, (descriptions.get(user) ?? new Set()).add(description));
+  }
+  const describe = (/** @type {string} */ user) => [...(descriptions.get(user) ?? [])].join(", ");
+  return { keys, isRemoved, describe };
 }
 
 /** @typedef {Awaited<ReturnType<typeof readRoster>>} Roster */
@@ -53,11 +60,11 @@ function tools(user, person, { keys, isRemoved }) {
  * @param {Person} person
  * @param {Roster} roster
  */
-function who(person, { isRemoved }) {
+function who(person, { isRemoved, describe }) {
   const { user, display_name, frozen, removed } = person;
   const state = isRemoved(person) ? badge("removed", "bad") : frozen && badge("frozen", "bad");
   const note = isRemoved(person) ? name(removed?.reason) : frozen ? name(frozen.reason) : removed && "removed earlier, not stopped now";
-  return [row(h("b", {}, name(display_name ?? user)), state), h("small", {}, joined([display_name && name(user), note]))];
+  return [row(h("b", {}, name(display_name ?? user)), state), h("small", {}, joined([name(display_name ? user : describe(user)), note]))];
 }
 
 /** @param {Pick<Person, "user" | "teams" | "tenant">} person */
@@ -65,6 +72,13 @@ function teamsOf({ user, teams, tenant: payer }) {
   const link = (/** @type {string} */ tenant) => h("a", { class: "badge", href: addressOf("subject", { tenant, user }) }, name(tenant));
   return [row(teams.map(link)), teams.length > 1 && payer && h("small", {}, name(payer), " pays")];
 }
+
+/**
+ * Whether the key has a user, and the search finds that user or the key's description.
+ * @param {Key} key
+ * @param {string} search
+ */
+const matches = ({ user, description }, search) => user !== null && `${user}\n${description}`.toLowerCase().includes(search.toLowerCase());
 
 /**
  * @param {string} search
@@ -75,7 +89,7 @@ function recorded(search, reading) {
   const show = async (found) => {
     const roster = await reading;
     if (found.length === 0 && !search) return soft("Nobody has signed in. People can do so with their company account, if you set that up.");
-    const hasKey = roster.keys.entries.some(({ user }) => user?.toLowerCase().includes(search.toLowerCase()));
+    const hasKey = roster.keys.entries.some((key) => matches(key, search));
     const stop = may("freezePerson") && !hasKey && row(tools(search, undefined, roster));
     if (found.length === 0) return [soft("Nobody with this name has signed in.", stop && " You can still stop exactly this user."), stop];
     return table("People", found, [
@@ -97,8 +111,9 @@ function recorded(search, reading) {
 async function keyUsers(search, roster) {
   /** @type {Map<string, Key[]>} */
   const byUser = new Map();
+  const wanted = new Set(roster.keys.entries.filter((key) => matches(key, search)).map(({ user }) => user));
   for (const key of roster.keys.entries) {
-    if (key.user?.toLowerCase().includes(search.toLowerCase())) byUser.set(key.user, [...(byUser.get(key.user) ?? []), key]);
+    if (key.user && wanted.has(key.user)) byUser.set(key.user, [...(byUser.get(key.user) ?? []), key]);
   }
   const cut = roster.keys.next && h("small", {}, `Only the first ${count(roster.keys.entries.length)} keys were read.`);
   if (byUser.size === 0) return [soft(search ? "No key has such a user." : "No key has a user."), cut];
@@ -109,7 +124,7 @@ async function keyUsers(search, roster) {
   /** @param {string} user */
   const title = (user) => {
     const person = records.get(user);
-    return person ? who(person, roster) : h("b", {}, name(user));
+    return person ? who(person, roster) : [h("b", {}, name(user)), h("small", {}, name(roster.describe(user)))];
   };
   const rows = table("Users of keys", users, [
     { title: "User", kind: "prose", cell: title },
@@ -130,8 +145,13 @@ async function spenders(roster) {
   if (lines.length === 0) return empty("No user has sent a request", "A request has a user if its key has one, or if the program names one.");
   lines.sort((one, other) => Number(total([other], measure) - total([one], measure)));
   const records = await readPeopleNamed(lines.map(({ by }) => by.user));
+  /** @param {import("../app/types.js").Sums} line */
+  const title = ({ by: { tenant, user } }) => [
+    whoInTenant({ tenant, user }),
+    user && !records.get(user)?.display_name && h("small", {}, name(roster.describe(user))),
+  ];
   return table("Users with the most usage", lines, [
-    { title: "User", kind: "prose", cell: ({ by }) => whoInTenant({ tenant: by.tenant, user: by.user }) },
+    { title: "User", kind: "prose", cell: title },
     { title: "Requests", kind: "number minor", cell: ({ requests }) => count(requests) },
     { title: me.currency ? "Spend" : unitTitle("tokens"), kind: "number", cell: (line) => exact(total([line], measure), measure) },
     may("freezePerson") && { title: "Actions", kind: "tools stacked", cell: ({ by }) => by.user && tools(by.user, records.get(by.user), roster) },

@@ -3,10 +3,10 @@
 import { addressWith } from "../app/address.js";
 import { get } from "../app/api.js";
 import { labelNames, may, me } from "../app/session.js";
-import { askAbout, explainCard } from "../panels/explain.js";
+import { askAbout, explainCard, meetsLimit } from "../panels/explain.js";
 import { chips, filterButton, filtersFor, filtersOf, fitsRefusals, selection } from "../panels/filters.js";
 import { setPriceButton } from "../panels/prices.js";
-import { columnsOf, coveredSince, rangeOf, rangePicker, rangeText } from "../panels/range.js";
+import { columnsOf, duringText, presetForAge, rangeOf, rangePicker, rangeText } from "../panels/range.js";
 import { SERIES_MAX, plotOf, report, total } from "../panels/sums.js";
 import { ranking } from "../parts/bars.js";
 import { card, empty, heading } from "../parts/blocks.js";
@@ -22,6 +22,7 @@ import { name, queryOf, whoInTenant, whoText } from "../text/names.js";
 
 const ROWS_MAX = 20;
 const RUNS_MAX = 10;
+const MODELS_MAX = 10;
 
 const REASONS = new Map([
   ["spent", "The limit is used up. Wait until it resets, or have it raised."],
@@ -43,6 +44,30 @@ function adviceFor(by) {
 }
 
 /**
+ * @param {import("../app/address.js").Query} filters
+ * @returns {Promise<Row[]>}
+ */
+async function readLatestRequests(filters) {
+  /** @type {{ rows: Row[] }} */
+  const { rows } = await get("usage/rows", { ...filters, kind: ["settlement", "estimate"] }, () => {}).catch(() => ({ rows: [] }));
+  return rows;
+}
+
+/**
+ * A refusal by a limit may lack its model. The best guess is the latest one to which the limit applies: a quota has only its upstream's models.
+ * @param {Sums["by"]} by
+ * @param {Row[]} own The caller's latest requests. It has none if all were refused.
+ */
+async function guessModel(by, own) {
+  const used = [...own, ...(await readLatestRequests({}))].flatMap((row) => row.model || []);
+  const models = [...new Set([...used, ...(me.plan?.models.filter((model) => !model.includes("*")) ?? [])])];
+  for (const model of models.slice(0, MODELS_MAX)) {
+    if (await meetsLimit(by, model)) return model;
+  }
+  return used.at(0);
+}
+
+/**
  * A refusal is recorded without the caller's own labels, such as its run. So this looks among the latest runs for the one with the least left.
  * @param {Sums["by"]} by
  */
@@ -51,11 +76,9 @@ async function checkNow(by) {
   const labels = limitOf(by)?.labels.filter((label) => labelNames("caller").includes(label)) ?? [];
   const who = { tenant: by.tenant, user: by.user };
   const filters = selection(filtersFor({ ...who, labels: by.key ? { key: by.key } : {} }));
-  /** @type {{ rows: Row[] }} */
-  const { rows } = await get("usage/rows", { ...filters, kind: ["settlement", "estimate"] }, () => {}).catch(() => ({ rows: [] }));
-  // A refusal by a limit may lack its model too. The one that was used last is the best guess.
+  const rows = await readLatestRequests(filters);
+  if (labels.length === 0) return askAbout({ ...by, model: by.model ?? (await guessModel(by, rows)) });
   const model = by.model ?? rows.find((row) => row.model)?.model;
-  if (labels.length === 0) return askAbout({ ...by, model });
   const used = rows.map((row) => labels.map((label) => [label, row.labels?.[label]])).filter((run) => run.every(([, value]) => value));
   const runs = [...new Map(used.map((run) => [JSON.stringify(run), run])).values()].slice(0, RUNS_MAX);
   const reads = runs.map(async (run) => {
@@ -96,7 +119,7 @@ function whoTable(lines) {
 
 /** @param {URLSearchParams} parameters */
 export function refusals(parameters) {
-  const range = rangeOf(parameters);
+  const range = rangeOf(parameters, presetForAge("hour"));
   const chosen = filtersOf(parameters);
   const filters = { ...chosen, kind: ["refusals"] };
   const { step } = columnsOf(range);
@@ -111,7 +134,7 @@ export function refusals(parameters) {
       report(range, filters, [step, "limit"], SERIES_MAX),
       report(range, filters, ["tenant", "user", "key", "limit", "reason", "model"], ROWS_MAX),
     ]);
-    const none = `No request was refused ${coveredSince() ?? "on these days"}`;
+    const none = `No request was refused ${duringText(range)}`;
     if (byWho.length === 0) return h("div", { class: "card" }, empty(none, "A refusal appears here after about ten seconds."));
     const plot = plotOf("Refusals", range, overTime, "limit", "refused");
     const entries = plot.series.map(({ value, name: text, total: own, colour }) => {

@@ -9,12 +9,13 @@ import { guessedPrice } from "../panels/prices.js";
 import { button } from "../parts/controls.js";
 import { h, joined } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
+import { priceFigure, unroundedFigure } from "../parts/money.js";
 import { sum } from "../parts/plot.js";
 import { facts, table } from "../parts/table.js";
-import { count, exactMoney, price } from "../text/amounts.js";
+import { count, exactMoney } from "../text/amounts.js";
 import { capital, name, pairs, whoInTenant, whoLink, whoText } from "../text/names.js";
 import { attemptReason, chargeReason, hasFailed, hasFailedAttempt, isPassedOn, requestReason, statusBadges } from "../text/outcomes.js";
-import { duration, time } from "../text/times.js";
+import { duration, splitTime, time } from "../text/times.js";
 import { unitName, unitTitle } from "../text/units.js";
 import { recentError, unknownIdAdvice } from "./requests.js";
 
@@ -34,19 +35,19 @@ const code = (id) => id && h("code", {}, id);
  * @param {string | undefined} currency
  */
 function priceTable({ lines, sum: all, factors, cost }, currency) {
-  const money = (/** @type {string | null} */ digits, places = 6) => (digits === null ? "no price" : price(digits, currency, places));
+  const money = (/** @type {string | null} */ digits) => (digits === null ? "no price" : priceFigure(digits, currency));
   const rows = [
     ...lines.filter((line) => line.name !== GUESSED).map((line) => [
-      capital(line.name.replaceAll("_", " ")),
+      name(capital(line.name.replaceAll("_", " "))),
       count(line.quantity),
-      `× ${money(line.per_million, 2)}`,
+      ["× ", money(line.per_million)],
       money(line.amount),
     ]),
     ...(factors.length > 0 ? [["Sum", "", "", money(all)]] : []),
-    ...factors.map((factor) => [capital(factor.name), "", "", `× ${factor.percent}%`]),
+    ...factors.map((factor) => [name(capital(factor.name)), "", "", `× ${factor.percent}%`]),
   ];
   return table("Price", rows, [
-    { title: "Item", cell: ([item]) => name(item), sum: "Cost" },
+    { title: "Item", cell: ([item]) => item, sum: "Cost" },
     { title: "Quantity", kind: "number", cell: (cells) => cells[1] },
     { title: "Price of a million", kind: "number", cell: (cells) => cells[2] },
     { title: "Amount", kind: "number", cell: (cells) => cells[3], sum: money(cost) },
@@ -56,7 +57,7 @@ function priceTable({ lines, sum: all, factors, cost }, currency) {
 /** @param {Attempt[]} attempts */
 function attemptTable(attempts) {
   return table("Attempts", attempts, [
-    { title: "Model", kind: "breaks", cell: ({ model }) => name(model) },
+    { title: "Model", cell: ({ model }) => name(model) },
     { title: "Upstream", cell: ({ upstream }) => name(upstream) },
     { title: "Outcome", cell: (attempt) => name(attemptReason(attempt) ?? "Answered") },
     { title: "Status", kind: "number", cell: ({ status }) => Number(status) > 0 && String(status) },
@@ -105,9 +106,9 @@ function details(row) {
 function show(rows) {
   /** @type {WholeRow} */
   const whole = Object.assign({}, ...rows);
-  const { currency, started_at, ended_at } = whole;
+  const { currency } = whole;
   const added = (/** @type {"micros" | "tokens"} */ unit) => sum(rows.map((row) => BigInt(row[unit] ?? 0)));
-  const tookMs = started_at && ended_at ? Date.parse(ended_at) - Date.parse(started_at) : undefined;
+  const took = splitTime(whole);
   const isEstimate = rows.filter((row) => row.kind !== "reversal").at(-1)?.source === "estimated";
   const noPrice = empty(...chargeReason(rows));
   const basis = isEstimate ? chargeReason(rows)[1] : requestReason(whole) && "The charge is for the usage that the provider reported.";
@@ -120,12 +121,12 @@ function show(rows) {
   const booked = table("Bookings", legs, [
     { title: "Time", kind: "minor", cell: ({ row }) => time(row.at, "second") },
     { title: "Row", kind: "minor", cell: ({ row }) => row.kind.replace("_", " ") },
-    { title: "Limit", cell: ({ leg }) => leg.limit },
-    { title: "Of", kind: "breaks", cell: ({ leg }) => (leg.tenant ? whoLink(leg) : whoText(leg)) },
+    { title: "Limit", cell: ({ leg }) => name(leg.limit) },
+    { title: "Of", cell: ({ leg }) => (leg.tenant ? whoLink(leg) : name(whoText(leg))) },
     {
       title: "Booked",
       kind: "number",
-      cell: ({ leg }) => (leg.unit === "micros" ? exactMoney(leg.change, currency) : `${count(leg.change)} ${unitName(leg.unit)}`),
+      cell: ({ leg }) => (leg.unit === "micros" ? unroundedFigure(leg.change, currency) : `${count(leg.change)} ${unitName(leg.unit)}`),
     },
   ]);
   const isBooked = whole.kind !== "adjustment" && whole.kind !== "shard" && whole.source !== undefined;
@@ -139,7 +140,7 @@ function show(rows) {
     tiles([
       currency !== undefined && { title: "Cost", figure: exactMoney(added("micros"), currency), note: isEstimate ? "estimated" : isGuess && "guessed" },
       { title: unitTitle("tokens"), figure: count(added("tokens")), note: currency === undefined && isEstimate && "estimated" },
-      tookMs !== undefined && { title: "Took", figure: duration(tookMs) },
+      took && { title: "Took", figure: took.total, note: took.parts.map((part) => h("div", {}, part)) },
       { title: "Booked", figure: time(rows[0].at, "minute"), note: [whole.status !== undefined && "Status ", statusBadges(whole)] },
     ]),
     whole.attempts && card("Attempts", attemptTable(whole.attempts)),

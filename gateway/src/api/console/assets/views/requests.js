@@ -7,10 +7,12 @@ import { chips, filterButton, filtersOf, selection } from "../panels/filters.js"
 import {
   columnsOf,
   coveredSince,
+  duringText,
   minutesOf,
   minutesPicker,
   minutesQuery,
   minutesText,
+  presetForAge,
   rangeOf,
   rangePicker,
   rangeQuery,
@@ -27,7 +29,7 @@ import { facts, table } from "../parts/table.js";
 import { count, counted, price } from "../text/amounts.js";
 import { escapeControls, name, whoInTenant } from "../text/names.js";
 import { requestReason, statusBadges } from "../text/outcomes.js";
-import { duration, time } from "../text/times.js";
+import { splitTime, time } from "../text/times.js";
 import { unitTitle, withUnit } from "../text/units.js";
 
 /** @import { RecentErrors } from "../../generated/answers.js" */
@@ -47,7 +49,8 @@ const OUTCOMES = [
   { id: "failed", title: "failed", where: ["status>=400"] },
   // Such a row has status 200, and the API has no "or" between columns.
   { id: "failed-stream", title: "failed mid-stream", where: ["marks=failed"], needsModels: true },
-  { id: "slow", title: `slow (${SLOW_MS / 1000} s or more)`, where: [`duration_ms>=${SLOW_MS}`] },
+  { id: "slow", title: `slow (${SLOW_MS / 1000} s or more)`, where: [`total_ms>=${SLOW_MS}`] },
+  { id: "waited", title: "waited", where: ["waited_ms>=1"], needsModels: true },
   { id: "fallback", title: "fallback", where: ["marks=fallback"], needsModels: true },
   { id: "shortened", title: "shortened", where: ["marks=shortened"], needsModels: true },
   { id: "caller-left", title: "caller left", where: ["marks=caller_left"] },
@@ -100,7 +103,7 @@ function models({ asked_model, model, answered_model }) {
  * @param {Filters} filters
  */
 function asksForAttempts({ upstream, status, where }) {
-  return upstream.length > 0 || status.length > 0 || where.some((condition) => /^(upstream|status|marks|id|duration_ms)[!<>]?=/.test(condition));
+  return upstream.length > 0 || status.length > 0 || where.some((condition) => /^(upstream|status|marks|id|(duration|waited|total)_ms)[!<>]?=/.test(condition));
 }
 
 /**
@@ -111,21 +114,25 @@ function costCell({ cost, currency, kind, tokens }) {
   return cost ? price(cost, currency, 6) : kind === "settlement" && tokens === undefined && soft("no charge");
 }
 
+/** @param {Row} row */
+function tookCell(row) {
+  const took = splitTime(row);
+  return took && [took.total, took.parts.map((part) => h("small", {}, part))];
+}
+
 /** @param {Row[]} rows */
 function rowTable(rows) {
   /** @param {Row} row */
   const when = (row) => (row.id ? h("a", { href: addressOf("request", { id: row.id }) }, time(row.at, "second")) : time(row.at, "second"));
-  /** @param {Row} row */
-  const took = ({ duration_ms }) => duration_ms !== undefined && duration(Number(duration_ms));
   return table("Requests", rows, [
-    { title: "Time", kind: "when", cell: (row) => [when(row), h("small", { class: "phone" }, took(row))] },
-    { title: "Who", kind: "quiet breaks", cell: (row) => row.tenant && whoInTenant({ tenant: row.tenant, user: row.user }) },
+    { title: "Time", kind: "when", cell: (row) => [when(row), h("small", { class: "phone" }, tookCell(row))] },
+    { title: "Who", kind: "quiet", cell: (row) => row.tenant && whoInTenant({ tenant: row.tenant, user: row.user }) },
     { title: "Key", kind: "minor", cell: (row) => soft(name(row.key)) },
     me.has_models
       ? { title: "Model", kind: "minor", cell: (row) => (row.model ? models(row) : name(row.text ?? row.limit)) }
       : { title: "Route", kind: "minor", cell: (row) => name(row.text ?? row.limit ?? row.route) },
     { title: "Status", cell: (row) => [statusBadges(row), h("small", { class: "wraps" }, name(requestReason(row)))] },
-    { title: "Took", kind: "number minor", cell: took },
+    { title: "Took", kind: "number minor", cell: tookCell },
     { title: unitTitle("tokens"), kind: me.currency ? "number minor" : "number", cell: ({ tokens }) => tokens !== undefined && count(tokens) },
     me.currency !== null && { title: "Cost", kind: "number", cell: costCell },
   ]);
@@ -175,7 +182,7 @@ function plotCard(range, filters) {
 
 /** @param {URLSearchParams} parameters */
 export function requests(parameters) {
-  const range = rangeOf(parameters);
+  const range = rangeOf(parameters, presetForAge("hour"));
   const minutes = minutesOf(parameters);
   const period = minutes ? minutesQuery(minutes) : rangeQuery(range);
   const periodText = minutes ? minutesText(minutes) : rangeText(range);
@@ -203,7 +210,7 @@ export function requests(parameters) {
   const advice = "Remove a filter, or choose other dates. A request appears here when it ends. Those that Holdfast refused are under Refusals.";
   const none = async () => {
     if (search) return (await recentError(search)) ?? unknown;
-    return empty(`No requests ${coveredSince() ?? (minutes ? "at this time" : "on these days")}`, advice);
+    return empty(`No requests ${coveredSince() ?? (minutes ? "at this time" : duringText(range))}`, advice);
   };
   // Whoever has an id may not know its day.
   const query = search ? { search } : { ...period, ...selection(listed) };

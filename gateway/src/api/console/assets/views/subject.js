@@ -16,7 +16,8 @@ import { freezeNotes } from "../panels/freezes.js";
 import { keyEnd, keyTable, keyTools } from "../panels/keys.js";
 import { limitBars } from "../panels/limits.js";
 import { membersCard, runsCard } from "../panels/members.js";
-import { rangeOf, rangePicker } from "../panels/range.js";
+import { presetForAge, rangeOf, rangePicker } from "../panels/range.js";
+import { ratesCard, ratesFeed } from "../panels/rates.js";
 import { spendPanel } from "../panels/spend.js";
 import { blockNotes, readStanding } from "../panels/standing.js";
 import { groupLinks, tenantList } from "../panels/tenant-list.js";
@@ -156,7 +157,7 @@ export function subject(parameters) {
   const key =
     labels.key && !isToken && may("getKey") ? get(`keys/${encodeURIComponent(labels.key)}`).catch(absent) : Promise.resolve(undefined);
 
-  const range = rangeOf(parameters);
+  const range = rangeOf(parameters, presetForAge("hour"));
   const filters = filtersFor(who);
   /** @type {[string, string][]} */
   const all = [["tenant", "tenant"], ["model", "model"], ["user", "user"], ["key", "key"], ...labelColumns()];
@@ -180,6 +181,7 @@ export function subject(parameters) {
     heading(kind ? name(text) : "All tenants", [about, isTenant && tierOf(tenant), isTenant && oversees(tenant) && groupsOf(tenant)], check, stop, rangePicker(range)),
     tenant && load(h("div", { class: "late stack" }), blocks),
     limitsCard(who, key),
+    !user && !hasLabels && ratesCard(ratesFeed(tenant)),
     tenant &&
       !oversees(tenant) &&
       !user &&

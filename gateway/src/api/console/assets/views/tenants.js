@@ -1,6 +1,7 @@
 // Finds a tenant.
 
-import { createTeam, downloadReport } from "../actions/teams.js";
+import { downloadReport } from "../actions/report.js";
+import { createTeam } from "../actions/teams.js";
 import { remember } from "../app/address.js";
 import { isOperator } from "../app/session.js";
 import { tenantList } from "../panels/tenant-list.js";

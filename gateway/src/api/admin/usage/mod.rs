@@ -1,6 +1,8 @@
 //! Handlers of the admin API that read the usage record. They return rows, sums, the rows of one request, or an export.
 //! One further handler lists the ledger's events.
 
+pub(super) mod activity;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 

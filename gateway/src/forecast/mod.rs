@@ -1,11 +1,15 @@
 //! Computes the *likely amount* of a request, which it holds on rates and on the quotas of providers. Forwarded requests and
 //! explanations both use this, so they agree.
 
+mod quotas;
+
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{Unit, v1};
 use holdfast_proto::json::explained_refusal;
 use holdfast_proto::ledger::plan::{TokenClasses, TokenWeights};
 
+pub use self::quotas::predict_default_attempts;
+pub(crate) use self::quotas::{QuotaLimit, QuotaTarget};
 use crate::config::Requests;
 use crate::limits::{LIKELY_CACHED_TENTHS, STORED_CONVERSATION_TOKENS};
 use crate::llm::{Estimate, PromptTraits};
@@ -81,11 +85,19 @@ pub(crate) fn predict_rate_tokens(
     prompt: u64,
     usual_completion: Option<u64>,
 ) -> Option<u64> {
+    let forecast = forecast_first_turn(request, prompt, usual_completion)?;
+    Some(forecast.compute_hold(&find_rate_weights(policy, request)?, true))
+}
+
+/// `None` if the request names no tokens.
+pub(crate) fn forecast_first_turn(
+    request: &NamedRequest,
+    prompt: u64,
+    usual_completion: Option<u64>,
+) -> Option<TokenForecast> {
     let completion = request.amounts.get(Unit::Tokens)?.saturating_sub(prompt);
-    let weights = find_rate_weights(policy, request)?;
     let estimate = Estimate { prompt, completion, choices: 1 };
-    let forecast = TokenForecast::from_estimate(estimate, PromptTraits::default(), usual_completion, true);
-    Some(forecast.compute_hold(&weights, true))
+    Some(TokenForecast::from_estimate(estimate, PromptTraits::default(), usual_completion, true))
 }
 
 /// The `rate_tokens` that a gateway with the default settings would send for the first turn of a chat.
@@ -114,7 +126,8 @@ pub fn describe_other_decision(
         let refusal = explained_refusal(answer)?;
         Some((refusal.reason, refusal.facts.rejection.as_ref().map(|rejected| rejected.limit.clone())))
     };
-    if find_cause(other) == find_cause(shown) {
+    // Only `shown` has asked the lines and the quotas.
+    if shown.stop.is_some() || find_cause(other) == find_cause(shown) {
         return None;
     }
     // The ledger cuts a likely amount to the smallest burst, so only its answer tells what is held.

@@ -1,0 +1,40 @@
+//! Formats the result of `holdfast top rates`.
+
+use holdfast_proto::v1;
+
+use super::Money;
+use super::subject::owner_text;
+use super::words::{format_duration, name};
+use crate::output::{Rows, group_digits};
+
+/// A row for each balance, and below a shared one a row for each of its tenants.
+pub fn rates_text(found: &v1::SearchRatesResponse, money: &Money) -> String {
+    if found.rates.is_empty() {
+        return "No request waits, and no shared rate or quota is in use.\n".to_owned();
+    }
+    let mut rows =
+        Rows::new(["limit", "for", "amount", "full", "waiting", "longest wait", "running", "ended"]);
+    let mut add_row = |[limit, owner, amount, full]: [String; 4], part: &v1::RateUse| {
+        let [waiting, running, ended] = [part.waiting, part.running, part.ended].map(group_digits);
+        let longest = if part.waiting > 0 { format_duration(part.longest_wait_ms) } else { String::new() };
+        rows.add([limit, owner, amount, full, waiting, longest, running, ended]);
+    };
+    for rate in &found.rates {
+        let subject = rate.subject.clone().unwrap_or_default();
+        let level = rate.quota.as_ref().and_then(|balance| {
+            Some((money.with_unit(balance.unit, balance.limit?), format!("{} %", balance.ratio_ppm / 10_000)))
+        });
+        let (amount, full) = level.unwrap_or_default();
+        add_row(
+            [subject.limit.clone(), owner_text(&subject), amount, full],
+            &rate.total.clone().unwrap_or_default(),
+        );
+        for part in rate.tenants.iter().filter(|_| subject.tenant.is_none()) {
+            add_row(
+                [String::new(), format!("tenant {}", name(&part.tenant)), String::new(), String::new()],
+                part,
+            );
+        }
+    }
+    format!("{}\nENDED counts the requests of the last {}.\n", rows.text(), format_duration(found.window_ms))
+}

@@ -1,0 +1,120 @@
+// Shared rates, the quotas of providers and lines as they are now: how full, who waits, and who uses them.
+
+import { addressOf } from "../app/address.js";
+import { poll } from "../app/api.js";
+import { me } from "../app/session.js";
+import { meter } from "../parts/bars.js";
+import { card, soft, stack } from "../parts/blocks.js";
+import { button } from "../parts/controls.js";
+import { h, joined, patch } from "../parts/dom.js";
+import { Feed } from "../parts/live.js";
+import { table } from "../parts/table.js";
+import { count, counted, percent, shortCount } from "../text/amounts.js";
+import { name, partsOf, queryOf, whoText } from "../text/names.js";
+import { duration } from "../text/times.js";
+import { unitTitle } from "../text/units.js";
+import { NEAR, usedOf } from "./limits.js";
+
+/** @import { Rates, SharedRate, TenantRateUse } from "../../generated/answers.js" */
+/** @import { Subject, Who } from "../app/types.js" */
+
+/** Until somebody asks for all. */
+const RATES_MAX = 4;
+const TENANTS_MAX = 4;
+
+/**
+ * @param {string} [tenant] Counts only its requests.
+ * @returns {Feed<Rates>}
+ */
+export const ratesFeed = (tenant) => new Feed(() => poll("rates", { tenant }));
+
+/** @param {Subject} subject */
+export const balanceKey = (subject) => JSON.stringify([subject.limit, partsOf(subject), subject.model, subject.route, subject.region]);
+
+/** @param {SharedRate} rate */
+export const isTight = ({ waiting, balance }) => Number(waiting) > 0 || (balance?.ratio ?? 0) >= NEAR;
+
+/** @param {Pick<SharedRate, "waiting" | "longest_wait_ms">} line */
+export const waitingText = ({ waiting, longest_wait_ms }) =>
+  `${counted(waiting, "request")} in line, the oldest for ${duration(Number(longest_wait_ms))}`;
+
+/** @param {Who} who */
+const subjectLink = (who) => h("a", { href: addressOf("subject", queryOf(who)) }, name(whoText(who)));
+
+/** @param {SharedRate} rate */
+function ownerOf({ subject, is_quota }) {
+  const parts = partsOf(subject);
+  const kind = is_quota ? "provider’s quota" : !subject.tenant && "shared";
+  const owner = parts[0].kind && [subjectLink(subject), parts.length > 1 && subject.tenant && [" in ", name(subject.tenant)]];
+  return joined([kind, owner, name(subject.model), name(subject.route), name(subject.region)]);
+}
+
+/**
+ * @param {SharedRate} rate
+ * @param {import("../parts/dom.js").Child} [below]
+ */
+export function rateBar(rate, below) {
+  const { subject, balance } = rate;
+  const hasLine = Number(rate.waiting) > 0;
+  const tone = hasLine ? "bad" : isTight(rate) ? "warn" : "";
+  const title = h("h3", {}, subject.limit, " ", h("small", {}, ownerOf(rate)));
+  const share = balance && balance.limit !== null && h("b", { class: `toned ${tone}` }, `${percent(balance.ratio)}\u00a0used`);
+  const level = balance
+    ? [meter(tone, { used: balance.ratio }), h("span", {}, usedOf({ ...balance, subject, forecast: null }))]
+    : soft("Others use it too. You see only your own part.");
+  const noLine = Number(rate.wait_max_ms) > 0 ? "No request in line" : "Requests cannot wait for it";
+  const line = hasLine ? h("b", { class: "toned bad" }, waitingText(rate)) : soft(noLine);
+  return h("li", { class: "limit", "data-key": balanceKey(subject) }, h("div", { class: "top" }, title, share), level, h("p", {}, line), below);
+}
+
+/**
+ * @param {SharedRate} rate
+ * @param {number} most
+ */
+function tenantTable({ subject, tenants, balance }, most) {
+  if (subject.tenant || tenants.length === 0) return null;
+  /** @param {TenantRateUse} part */
+  const waiting = (part) => [count(part.waiting), Number(part.waiting) > 0 && h("small", {}, duration(Number(part.longest_wait_ms)))];
+  return table(`Tenants of ${subject.limit}`, tenants.slice(0, most), [
+    { title: "Tenant", kind: "prose", cell: ({ tenant }) => subjectLink({ tenant }) },
+    { title: "Waiting", kind: "number", cell: waiting },
+    { title: "Running", kind: "number", cell: (part) => count(part.running) },
+    { title: "Ended", kind: "number", cell: (part) => count(part.ended) },
+    balance?.unit === "tokens" && { title: unitTitle("tokens"), kind: "number minor", cell: (part) => shortCount(part.tokens) },
+  ]);
+}
+
+/**
+ * Appears with the first rate or line. Then it stays, so that the page does not jump whenever a line ends.
+ * @param {Feed<Rates>} feed
+ */
+export function ratesCard(feed) {
+  const title = me.has_models ? "Rates, quotas and lines" : "Rates and lines";
+  const content = stack();
+  let isExpanded = false;
+  /** @type {Rates} */
+  let latest;
+  const more = button("Show more", toggle, { class: "quiet" });
+  const element = card(title, content, more);
+  element.hidden = true;
+
+  function toggle() {
+    isExpanded = !isExpanded;
+    more.textContent = isExpanded ? "Show less" : "Show more";
+    show(latest);
+  }
+
+  /** @param {Rates} answer */
+  function show(answer) {
+    latest = answer;
+    const { rates, window_ms } = answer;
+    if (rates.length > 0) element.hidden = false;
+    more.hidden = !isExpanded && rates.length <= RATES_MAX && rates.every(({ tenants }) => tenants.length <= TENANTS_MAX);
+    const bars = rates.slice(0, isExpanded ? Infinity : RATES_MAX).map((rate) => rateBar(rate, tenantTable(rate, isExpanded ? Infinity : TENANTS_MAX)));
+    const hasTable = rates.some(({ subject, tenants }) => !subject.tenant && tenants.length > 0);
+    const note = hasTable && h("small", {}, `“Ended” counts the last ${counted(Math.ceil(Number(window_ms) / 1000), "second")}.`);
+    patch(content, bars.length > 0 ? [h("ul", { class: "limits rates" }, bars), note] : soft("No request in line"));
+  }
+
+  return [feed.watch(title, show), element];
+}

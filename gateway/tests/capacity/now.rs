@@ -1,0 +1,149 @@
+//! What the admin API shows of lines, quotas and the last minutes.
+
+use holdfast_client::Request;
+use holdfast_proto::ledger::credential::Holder;
+use serde_json::{Value, json};
+
+use super::lines::{
+    ACME, CALLS, ONE_SLOT, ONE_SLOT_WITH_LINE, PendingChat, SLOT, occupy, quota, set_upstreams, until_waiting,
+};
+use crate::cluster::eventually;
+use crate::record::rows;
+use crate::world::{RunningGateway, World, plan};
+
+const OPERATOR: &str = "Bearer hf_ops_secret";
+
+async fn start(limits: &str) -> (World, RunningGateway) {
+    let world = World::new(&plan("", limits)).await;
+    world.set_key("ops", "hf_ops_secret", Holder::Operator).await;
+    let gateway = world
+        .gateway("g", |config| set_upstreams(config, &[("a", &["large", "small"]), ("b", &["small"])]))
+        .await;
+    (world, gateway)
+}
+
+async fn read(gateway: &RunningGateway, key: &str, path: &str) -> Value {
+    let answer = gateway.get(&format!("/api/admin/{path}"), &[("authorization", key)]).await;
+    assert_eq!(answer.status, 200, "{}", answer.text);
+    answer.document()
+}
+
+async fn explain(gateway: &RunningGateway, model: &str) -> Value {
+    let question =
+        json!({"tenant": "acme", "route": "chat.generate", "model": model, "amounts": {"tokens": 9}});
+    let answer = gateway.post("/api/admin/explain", &[("authorization", OPERATOR)], &question).await;
+    assert_eq!(answer.status, 200, "{}", answer.text);
+    answer.document()
+}
+
+/// The name and the waiting, running and ended requests of each tenant.
+fn list_parts(rate: &Value) -> Value {
+    let parts = rate["tenants"].as_array().unwrap().iter();
+    parts.map(|part| json!([part["tenant"], part["waiting"], part["running"], part["ended"]])).collect()
+}
+
+fn add_up(activity: &Value, pointer: &str) -> u64 {
+    let intervals = activity["intervals"].as_array().unwrap().iter();
+    intervals.map(|interval| interval.pointer(pointer).unwrap().as_u64().unwrap()).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_line_at_a_quota_is_listed_and_explained_and_a_tenant_sees_only_its_part() {
+    let (world, gateway) = start(&quota("a", ONE_SLOT_WITH_LINE)).await;
+    let beta = world.key("beta", "beta").await;
+    let idle = world.key("idle", "idle").await;
+    assert_eq!(explain(&gateway, "large").await["admitted"], true);
+    let running = occupy(&gateway, "large").await;
+    let chats = [ACME, ACME, ("x-tenant", "beta")]
+        .map(|tenant| PendingChat::send(&gateway, &[tenant], json!({"max_tokens": 1})));
+    until_waiting(&world, "a", 3).await;
+
+    let rate = &read(&gateway, OPERATOR, "rates").await["rates"][0];
+    assert_eq!(json!([rate["is_quota"], rate["balance"]["remaining"], rate["waiting"]]), json!([true, 0, 3]));
+    assert_eq!(list_parts(rate), json!([["acme", 2, 0, 0], ["beta", 1, 0, 0], ["other", 0, 1, 0]]));
+    let own = &read(&gateway, &beta, "rates").await["rates"][0];
+    assert_eq!(
+        json!([own["balance"], own["waiting"], list_parts(own)]),
+        json!([null, 1, [["beta", 1, 0, 0]]])
+    );
+    assert_eq!(read(&gateway, &beta, "rates?tenant=acme").await["rates"], json!([]));
+    assert_eq!(read(&gateway, &idle, "rates").await["rates"], json!([]));
+
+    let explained = explain(&gateway, "large").await;
+    let stop = &explained["stop"];
+    assert_eq!(json!([stop["upstream"], stop["waiting"], stop["wait_max_ms"]]), json!(["a", 3, 60_000]));
+    assert_eq!(
+        json!([explained["admitted"], explained["limits"][0]["limit"], explained["skipped"]]),
+        json!([false, "a", []])
+    );
+    let with_spare = explain(&gateway, "small").await;
+    assert_eq!(json!([with_spare["admitted"], with_spare["stop"]]), json!([true, null]));
+
+    drop(running);
+    for chat in chats {
+        chat.expect_status(200).await;
+    }
+    eventually("all have ended", async || {
+        let rate = &read(&gateway, OPERATOR, "rates?tenant=acme").await["rates"][0];
+        (list_parts(rate) == json!([["acme", 0, 0, 2]])).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_quota_without_a_line_is_explained_as_a_refusal() {
+    let (_world, gateway) = start(&quota("a", ONE_SLOT)).await;
+    let _running = occupy(&gateway, "large").await;
+    let explained = explain(&gateway, "large").await;
+    assert_eq!(json!([explained["admitted"], explained["stop"]["wait_max_ms"]]), json!([false, 0]));
+    assert_ne!(gateway.chat("acme", json!({"max_tokens": 1})).await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_is_counted_once_and_a_refresh_gets_only_new_rows() {
+    let shared = "  all: { scope: global, unit: requests, bucket: { amount: 100, per: 1m } }\n";
+    let (world, gateway) = start(&format!("{SLOT}{shared}")).await;
+    let mut running = world.ledger.reserve(Request::new("acme", "chat")).await.unwrap();
+    let chat = PendingChat::send(&gateway, &[ACME], json!({"max_tokens": 1}));
+    until_waiting(&world, "slot", 1).await;
+    PendingChat::send(&gateway, &[ACME, ("x-holdfast-wait-ms", "0")], json!({})).expect_status(429).await;
+    assert_eq!(list_parts(&read(&gateway, OPERATOR, "rates").await["rates"][0]), json!([["acme", 1, 1, 0]]));
+    assert_eq!(explain(&gateway, "large").await["stop"]["limit"], "slot");
+    running.release().await.unwrap();
+    chat.expect_status(200).await;
+    let row = rows(&gateway, "kind=settlement", 1).await.remove(0);
+    let [waited_ms, ran_ms] = ["waited_ms", "duration_ms"].map(|name| row[name].as_u64().unwrap());
+    rows(&gateway, &format!("where=total_ms={}", waited_ms + ran_ms), 1).await;
+    rows(&gateway, "kind=refusals", 1).await;
+
+    let first = read(&gateway, OPERATOR, "usage/activity").await;
+    let sums = ["/requests", "/errors", "/refusals", "/waited/sum_ms", "/ran/sum_ms"];
+    assert_eq!(sums.map(|pointer| add_up(&first, pointer)), [1, 0, 1, waited_ms, ran_ms]);
+
+    assert_eq!(gateway.chat("beta", json!({"metadata": {"stand_in_status": 400}})).await.status, 400);
+    rows(&gateway, "tenant=beta&status=400", 1).await;
+    let next =
+        read(&gateway, OPERATOR, &format!("usage/activity?interval=hour&by=model&after={}", first["last"]))
+            .await;
+    assert_eq!(sums.map(|pointer| add_up(&next, pointer))[..4], [1, 1, 0, 0]);
+    assert_eq!(next["intervals"][0]["model"], "large");
+    let shared = &read(&gateway, OPERATOR, "rates?tenant=beta").await["rates"][0];
+    assert_eq!(list_parts(shared), json!([["beta", 0, 0, 1]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_for_a_slot_of_the_gateway_is_in_the_row() {
+    let world = World::new(&plan("", CALLS)).await;
+    let gateway =
+        world.gateway("g", |config| (config.upstream.slots, config.upstream.waiting_max) = (1, 1)).await;
+    let running = occupy(&gateway, "large").await;
+    let chats = [ACME; 2].map(|tenant| PendingChat::send(&gateway, &[tenant], json!({"max_tokens": 1})));
+    eventually("one is refused, so the other waits", async || {
+        chats.iter().any(PendingChat::has_ended).then_some(())
+    })
+    .await;
+    // A wait below a millisecond is not recorded.
+    tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+    drop(running);
+    rows(&gateway, "tenant=acme&status=200&where=waited_ms%3E=1", 1).await;
+}
