@@ -1,31 +1,16 @@
 //! Credentials of AWS, and the signature (SigV4) of a request.
 
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HOST, HeaderName, HeaderValue};
 use hyper::{Request, Uri};
 use percent_encoding::percent_decode_str;
-use reqsign_aws_v4::{
-    AssumeRoleWithWebIdentityCredentialProvider, ECSCredentialProvider, IMDSv2CredentialProvider,
-    PercentEncodingMode, RequestSigner,
-};
+use reqsign_aws_v4::{ECSCredentialProvider, IMDSv2CredentialProvider, PercentEncodingMode, RequestSigner};
 use reqsign_core::{Context, SignRequest};
 
-use crate::credential::{Credential, Secret};
+use crate::credential::Credential;
 use crate::crypto::Ring;
 use crate::recipe::read_variable;
 use crate::settings::{IdentitySettings, IdentitySource, SettingError};
 use crate::transport::{Transport, encode_pairs};
-
-pub(crate) async fn assume_role(
-    settings: &IdentitySettings,
-    transport: &Transport,
-) -> Result<Credential, String> {
-    let provider = AssumeRoleWithWebIdentityCredentialProvider::new()
-        .with_role_arn(&settings.role_arn)
-        .with_web_identity_token_file(&settings.token_file)
-        .with_role_session_name(read_variable("AWS_ROLE_SESSION_NAME").unwrap_or("holdfast".to_owned()))
-        .with_sts_endpoint(&settings.endpoint);
-    Credential::from_aws(transport.run(provider).await?)
-}
 
 pub(crate) async fn fetch_for_container(
     settings: &IdentitySettings,
@@ -60,17 +45,18 @@ fn split_host(upstream: &Uri) -> impl Iterator<Item = &str> {
     upstream.host().unwrap_or_default().split('.').skip_while(|part| !part.starts_with("bedrock"))
 }
 
+pub(crate) fn is_region(text: &str) -> bool {
+    text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+        && text.ends_with(|last: char| last.is_ascii_digit())
+}
+
 pub(crate) fn find_region(settings: &IdentitySettings, upstream: &Uri) -> Result<String, SettingError> {
-    let is_region = |text: &&str| {
-        text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
-            && text.ends_with(|last: char| last.is_ascii_digit())
-    };
     let region = match settings.region.as_str() {
         "" => split_host(upstream)
             .nth(1)
-            .filter(is_region)
+            .filter(|text| is_region(text))
             .ok_or("is missing, and the upstream's host has none"),
-        written => Some(written).filter(is_region).ok_or("is wrong"),
+        written => Some(written).filter(|text| is_region(text)).ok_or("is wrong"),
     };
     region
         .map(str::to_owned)
@@ -89,6 +75,12 @@ fn normalize(target: &Uri) -> String {
     );
     let mark = if query.is_empty() { "" } else { "?" };
     format!("{}{mark}{query}", target.path())
+}
+
+/// AWS wants its own headers in the signature. `X-Amzn-Trace-Id` is left out, because load balancers change it.
+fn needs_signature(name: &HeaderName) -> bool {
+    name == CONTENT_TYPE
+        || ["x-amz-", "x-amzn-bedrock-"].iter().any(|prefix| name.as_str().starts_with(prefix))
 }
 
 /// Signs the requests for one upstream.
@@ -116,7 +108,7 @@ impl AwsSigner {
         Some(AwsSigner { signer, context: Context::new().with_crypto(Ring) })
     }
 
-    /// Adds the signature. `host` is the header that the request will have. The request must have no `x-amz-` header yet.
+    /// Adds the signature. `host` is the header that the request will have. The request must have no header of a signature yet.
     ///
     /// # Errors
     /// The credential has just ended, or is not of AWS.
@@ -127,15 +119,16 @@ impl AwsSigner {
         body_hash: &str,
         credential: &Credential,
     ) -> Result<(), String> {
-        let Secret::Aws(key) = &credential.secret else {
-            return Err("the credential is not of AWS".to_owned());
-        };
+        let key = credential.aws_key()?;
         let target = normalize(request.uri());
         let mut signed = Request::builder().method(request.method()).uri(format!("https://{host}{target}"));
         signed = signed.header(HOST, host).header("x-amz-content-sha256", body_hash);
-        let content_type = request.headers_mut().remove(CONTENT_TYPE);
-        if let Some(Ok(text)) = content_type.as_ref().map(HeaderValue::to_str) {
-            signed = signed.header(CONTENT_TYPE, text.split_whitespace().collect::<Vec<_>>().join(" "));
+        let names = Vec::from_iter(request.headers().keys().filter(|name| needs_signature(name)).cloned());
+        for name in names {
+            // Only one ASCII value with single spaces is read alike by AWS and the library.
+            if let Some(Ok(text)) = request.headers_mut().remove(&name).as_ref().map(HeaderValue::to_str) {
+                signed = signed.header(name, text.split_whitespace().collect::<Vec<_>>().join(" "));
+            }
         }
         let (mut head, ()) = signed.body(()).map_err(|error| error.to_string())?.into_parts();
         let outcome = self.signer.sign_request(&self.context, &mut head, Some(key), None).await;

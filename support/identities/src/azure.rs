@@ -1,4 +1,4 @@
-//! Tokens of Microsoft Entra ID, for a workload identity or a managed identity.
+//! Tokens of Microsoft Entra ID, for a workload identity, a managed identity or a client secret.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,23 +7,69 @@ use hyper::header::CONTENT_TYPE;
 use hyper::{Request, http};
 use serde_json::Value;
 
-use crate::credential::Credential;
+use crate::credential::{Credential, trim_secret};
 use crate::recipe::read_variable;
-use crate::settings::IdentitySettings;
-use crate::transport::{NO_CREDENTIAL, Transport, encode_pairs, load_file};
+use crate::settings::{IdentitySettings, SettingError};
+use crate::transport::{NO_CREDENTIAL, Transport, encode_pairs, load_file, read_file};
 
 pub(crate) async fn fetch_for_workload(
     settings: &IdentitySettings,
     transport: &Transport,
 ) -> Result<Credential, String> {
     let assertion = load_file(&settings.token_file).await?;
-    let form = encode_pairs([
-        ("grant_type", "client_credentials"),
-        ("client_id", &settings.client_id),
+    let proof = [
         ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"),
         ("client_assertion", &assertion),
+    ];
+    fetch_for_application(settings, &proof, transport).await
+}
+
+/// This blocks. No error repeats a setting, because people paste the secret itself there.
+pub(crate) fn read_client_secret(settings: &IdentitySettings) -> Result<String, SettingError> {
+    let secret = match (settings.client_secret_env.as_str(), settings.client_secret_file.as_str()) {
+        ("", "") => read_variable("AZURE_CLIENT_SECRET").ok_or_else(|| {
+            SettingError::new(
+                "client_secret_file",
+                "is missing, and the variable AZURE_CLIENT_SECRET is not set",
+            )
+        }),
+        (variable, "") => read_variable(variable)
+            .ok_or_else(|| SettingError::new("client_secret_env", "names a variable that is not set")),
+        ("", file) => read_file(file).map_err(|problem| {
+            SettingError::new("client_secret_file", problem.replacen(&format!("{file} "), "", 1))
+        }),
+        _ => Err(SettingError::new(
+            "client_secret_file",
+            "cannot be set beside client_secret_env; keep one of them",
+        )),
+    }?;
+    Ok(trim_secret(&secret).to_owned())
+}
+
+pub(crate) async fn fetch_by_secret(
+    settings: &IdentitySettings,
+    transport: &Transport,
+) -> Result<Credential, String> {
+    let copy = settings.clone();
+    let read = tokio::task::spawn_blocking(move || read_client_secret(&copy)).await;
+    let secret = read
+        .map_err(|error| error.to_string())?
+        .map_err(|error| format!("{}: {}", error.key, error.problem))?;
+    fetch_for_application(settings, &[("client_secret", &secret)], transport).await
+}
+
+/// `proof`: the fields by which the application proves who it is.
+async fn fetch_for_application(
+    settings: &IdentitySettings,
+    proof: &[(&str, &str)],
+    transport: &Transport,
+) -> Result<Credential, String> {
+    let fields = [
+        ("grant_type", "client_credentials"),
+        ("client_id", &settings.client_id),
         ("scope", &settings.scope),
-    ]);
+    ];
+    let form = encode_pairs([&fields, proof].concat());
     let url = format!("{}/{}/oauth2/v2.0/token", settings.endpoint.trim_end_matches('/'), settings.tenant_id);
     let request = Request::post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
     exchange(request.body(form.into()), transport).await

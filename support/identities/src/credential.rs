@@ -9,6 +9,11 @@ use crate::transport::NO_CREDENTIAL;
 /// The signing library refuses a credential of AWS so long before its end.
 const AWS_MARGIN: Duration = Duration::from_secs(10);
 
+/// A secret without what people copy with it: the quotes of a command that prints JSON, and spaces, also of zero width.
+pub fn trim_secret(text: &str) -> &str {
+    text.trim_matches(|char: char| char.is_whitespace() || matches!(char, '"' | '\u{200b}'))
+}
+
 /// A token, or an access key of AWS. It has no `Debug`, so that it reaches no log.
 pub struct Credential {
     pub(crate) secret: Secret,
@@ -47,6 +52,13 @@ impl Credential {
         match &self.secret {
             Secret::Bearer(header) => Some(header),
             Secret::Aws(_) => None,
+        }
+    }
+
+    pub(crate) fn aws_key(&self) -> Result<&reqsign_aws_v4::Credential, String> {
+        match &self.secret {
+            Secret::Aws(key) => Ok(key),
+            Secret::Bearer(_) => Err("the credential is not of AWS".to_owned()),
         }
     }
 

@@ -19,7 +19,11 @@ pub fn hash_body(mut body: impl Buf) -> String {
         hash.update(body.chunk());
         body.advance(body.chunk().len());
     }
-    hash.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    to_hex(hash.finish().as_ref())
+}
+
+pub(crate) fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 pub(crate) fn parse_private_key(pem: &str) -> Option<RsaKeyPair> {

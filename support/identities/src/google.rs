@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::credential::Credential;
 use crate::crypto::parse_private_key;
+use crate::google_from_aws::AwsWorkload;
 use crate::settings::{IdentitySettings, IdentitySource};
 use crate::transport::{NO_CREDENTIAL, Transport, check_endpoint, load_file, read_file};
 
@@ -23,6 +24,7 @@ enum Account {
     Service(ServiceAccount),
     /// The whole file, which says where the token of another platform is.
     External(Value),
+    Aws(AwsWorkload),
 }
 
 impl CredentialsFile {
@@ -40,6 +42,9 @@ impl CredentialsFile {
                 parse_private_key(&account.private_key)
                     .ok_or("the file's private_key is no RSA key of at least 2048 bits")?;
                 (Account::Service(account), read("token_uri").unwrap_or(OAUTH_URL.to_owned()))
+            }
+            "external_account" if !json["credential_source"]["environment_id"].is_null() => {
+                (Account::Aws(AwsWorkload::parse(&json)?), read("token_url")?)
             }
             "external_account" if json["credential_source"]["executable"].is_null() => {
                 (Account::External(json.clone()), read("token_url")?)
@@ -83,6 +88,10 @@ pub(crate) async fn fetch_by_file(
             // As in Google's SDKs, the audience stays the same at a private endpoint.
             let provider = ServiceAccountTokenCredentialProvider::new(account).with_scope(&settings.scope);
             transport.with_address(file.token_url.parse().unwrap_or_default()).run(provider).await?
+        }
+        Account::Aws(workload) => {
+            let provider = workload.prepare_exchange(&file.token_url, transport).await?;
+            transport.run(provider.with_scope(&settings.scope)).await?
         }
         Account::External(mut json) => {
             json["token_url"] = file.token_url.into();

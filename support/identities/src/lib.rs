@@ -5,17 +5,19 @@
 //! [`Credential`] in memory. No error of this crate has a secret or the body of a response.
 
 mod aws;
+mod aws_roles;
 mod azure;
 mod credential;
 mod crypto;
 mod google;
+mod google_from_aws;
 mod recipe;
 mod renewal;
 mod settings;
 mod transport;
 
 pub use aws::AwsSigner;
-pub use credential::Credential;
+pub use credential::{Credential, trim_secret};
 pub use crypto::hash_body;
 pub use recipe::Recipe;
 pub use renewal::Identity;

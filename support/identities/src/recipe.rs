@@ -5,6 +5,7 @@ use std::fmt;
 use hyper::Uri;
 
 use crate::aws::find_region;
+use crate::aws_roles::{ChainedRole, find_own_region, find_sts_endpoint};
 use crate::settings::{IdentitySettings, IdentitySource, SettingError};
 use crate::transport::{check_endpoint, read_file};
 
@@ -19,6 +20,7 @@ const AZURE_SCOPE: &str = "https://cognitiveservices.azure.com/.default";
 pub struct Recipe {
     pub(crate) source: IdentitySource,
     pub(crate) settings: IdentitySettings,
+    pub(crate) role: Option<ChainedRole>,
 }
 
 /// A variable that is set and not empty.
@@ -26,7 +28,11 @@ pub(crate) fn read_variable(name: &str) -> Option<String> {
     std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
-type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+pub(crate) fn is_aws_metadata_disabled(environment: Environment<'_>) -> bool {
+    environment("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
 
 fn fill_if_empty(setting: &mut String, default: Option<String>) {
     if setting.is_empty() {
@@ -52,17 +58,12 @@ fn require(
 
 fn find_endpoint(
     source: IdentitySource,
-    region: Option<String>,
+    region: Option<&str>,
     environment: Environment<'_>,
 ) -> Option<String> {
     let read_or = |name: &str, usual: &str| environment(name).unwrap_or_else(|| usual.to_owned());
     match source {
-        IdentitySource::AwsWebIdentity => environment("AWS_ENDPOINT_URL_STS").or_else(|| {
-            let region =
-                environment("AWS_REGION").or_else(|| environment("AWS_DEFAULT_REGION")).or(region)?;
-            let country = if region.starts_with("cn-") { ".cn" } else { "" };
-            Some(format!("https://sts.{region}.amazonaws.com{country}"))
-        }),
+        IdentitySource::AwsWebIdentity => Some(find_sts_endpoint(region?, environment)),
         IdentitySource::AwsContainer => {
             environment("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").map(|path| format!("{ECS_ADDRESS}{path}"))
         }
@@ -74,7 +75,7 @@ fn find_endpoint(
         IdentitySource::GoogleMetadata => {
             Some(format!("http://{}", read_or("GCE_METADATA_HOST", "metadata.google.internal")))
         }
-        IdentitySource::AzureWorkload => {
+        IdentitySource::AzureWorkload | IdentitySource::AzureSecret => {
             let host = read_or("AZURE_AUTHORITY_HOST", "login.microsoftonline.com");
             Some(if host.contains("://") { host } else { format!("https://{host}") })
         }
@@ -100,6 +101,9 @@ impl Recipe {
             crate::google::find_token_url(&recipe.settings)
                 .map_err(|problem| SettingError::new("credentials_file", problem))?;
         }
+        if recipe.source == IdentitySource::AzureSecret {
+            crate::azure::read_client_secret(&recipe.settings)?;
+        }
         Ok(recipe)
     }
 
@@ -110,16 +114,21 @@ impl Recipe {
     ) -> Result<Recipe, SettingError> {
         let source = written.check_source()?;
         let region = source.is_aws().then(|| find_region(written, upstream)).transpose()?;
+        let sts_region = region.map(|of_upstream| find_own_region(environment).unwrap_or(of_upstream));
         // The region and the service belong to signatures, not to the credential.
         let mut settings =
             IdentitySettings { region: String::new(), service: String::new(), ..written.clone() };
-        fill_if_empty(&mut settings.endpoint, find_endpoint(source, region, environment));
+        fill_if_empty(&mut settings.endpoint, find_endpoint(source, sts_region.as_deref(), environment));
         Self::complete_for_source(&mut settings, source, environment)?;
         if !settings.endpoint.is_empty() {
             check_endpoint(&settings.endpoint, source)
                 .map_err(|problem| SettingError::new("endpoint", problem))?;
         }
-        Ok(Recipe { source, settings })
+        let role = match sts_region {
+            Some(region) => ChainedRole::resolve(&settings, &region, environment)?,
+            None => None,
+        };
+        Ok(Recipe { source, settings, role })
     }
 
     /// Fills empty settings from the environment and from defaults. Fails if `source` lacks something that it needs.
@@ -148,9 +157,7 @@ impl Recipe {
                 fill_if_empty(token_file, environment("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"));
             }
             IdentitySource::AwsInstance => {
-                if environment("AWS_EC2_METADATA_DISABLED")
-                    .is_some_and(|value| value.eq_ignore_ascii_case("true"))
-                {
+                if is_aws_metadata_disabled(environment) {
                     return Err(SettingError::new(
                         "source",
                         "is turned off by the variable AWS_EC2_METADATA_DISABLED",
@@ -179,6 +186,11 @@ impl Recipe {
                 require("token_file", token_file, "AZURE_FEDERATED_TOKEN_FILE", environment)?;
                 fill_if_empty(scope, Some(AZURE_SCOPE.to_owned()));
             }
+            IdentitySource::AzureSecret => {
+                require("tenant_id", tenant_id, "AZURE_TENANT_ID", environment)?;
+                require("client_id", client_id, "AZURE_CLIENT_ID", environment)?;
+                fill_if_empty(scope, Some(AZURE_SCOPE.to_owned()));
+            }
             IdentitySource::AzureManaged => {
                 require("endpoint", endpoint, "IDENTITY_ENDPOINT", environment)?;
                 fill_if_empty(client_id, environment("AZURE_CLIENT_ID"));
@@ -192,6 +204,9 @@ impl Recipe {
 /// The source and its address.
 impl fmt::Display for Recipe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(role) = &self.role {
+            write!(f, "the role {} at {}, from ", role.arn, role.endpoint)?;
+        }
         let endpoint = &self.settings.endpoint;
         let location = match self.source {
             IdentitySource::AwsEnvironment => return f.write_str(self.source.as_str()),

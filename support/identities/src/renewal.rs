@@ -14,7 +14,7 @@ use crate::credential::Credential;
 use crate::recipe::Recipe;
 use crate::settings::IdentitySource;
 use crate::transport::Transport;
-use crate::{aws, azure, google};
+use crate::{aws, aws_roles, azure, google};
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -152,10 +152,10 @@ impl Renewal {
     }
 
     async fn fetch(&self) -> Result<Credential, String> {
-        let Recipe { source, settings } = &self.recipe;
+        let Recipe { source, settings, role } = &self.recipe;
         let transport = &Transport::new(*source);
         let credential = match source {
-            IdentitySource::AwsWebIdentity => aws::assume_role(settings, transport).await?,
+            IdentitySource::AwsWebIdentity => aws_roles::fetch_for_web_identity(settings, transport).await?,
             IdentitySource::AwsContainer => aws::fetch_for_container(settings, transport).await?,
             IdentitySource::AwsInstance => aws::fetch_for_instance(settings, transport).await?,
             IdentitySource::AwsEnvironment => aws::read_environment()?,
@@ -163,6 +163,11 @@ impl Renewal {
             IdentitySource::GoogleFile => google::fetch_by_file(settings, transport).await?,
             IdentitySource::AzureWorkload => azure::fetch_for_workload(settings, transport).await?,
             IdentitySource::AzureManaged => azure::fetch_managed(settings, transport).await?,
+            IdentitySource::AzureSecret => azure::fetch_by_secret(settings, transport).await?,
+        };
+        let credential = match role {
+            Some(role) => role.assume(&credential).await?,
+            None => credential,
         };
         if credential.time_left().is_zero() {
             return Err("the new credential has expired already; check the clock of this machine".to_owned());

@@ -3,6 +3,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The keys that all sources at AWS take.
+const AWS_KEYS: &[&str] = &["region", "service", "assume_role_arn", "external_id", "sts_endpoint"];
+
 /// Where a credential comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -24,6 +27,8 @@ pub enum IdentitySource {
     AzureWorkload,
     /// The managed identity of a virtual machine or of App Service.
     AzureManaged,
+    /// An application at Azure with a client secret.
+    AzureSecret,
 }
 
 /// How the gateway signs in at a cloud. An empty setting comes from the variable that the cloud's own SDK reads.
@@ -41,10 +46,20 @@ pub struct IdentitySettings {
     pub credentials_file: String,
     /// The role at AWS.
     pub role_arn: String,
+    /// A further role at AWS, which is assumed with the source's credential. It may be in another account.
+    pub assume_role_arn: String,
+    /// The text that the trust policy of that role asks for.
+    pub external_id: String,
+    /// The address of the token service for that role.
+    pub sts_endpoint: String,
     /// The directory at Azure.
     pub tenant_id: String,
     /// The application or managed identity at Azure.
     pub client_id: String,
+    /// The environment variable with the application's secret.
+    pub client_secret_env: String,
+    /// A file with that secret, in place of the variable.
+    pub client_secret_file: String,
     /// What a token of Google or Azure is for.
     pub scope: String,
     /// The region in signatures for AWS. By default, it is in the upstream's host.
@@ -81,20 +96,25 @@ impl IdentitySource {
             Self::GoogleFile => "google-file",
             Self::AzureWorkload => "azure-workload",
             Self::AzureManaged => "azure-managed",
+            Self::AzureSecret => "azure-secret",
         }
     }
 
-    fn list_keys(self) -> &'static [&'static str] {
-        match self {
-            Self::AwsWebIdentity => &["endpoint", "token_file", "role_arn", "region", "service"],
-            Self::AwsContainer => &["endpoint", "token_file", "region", "service"],
-            Self::AwsInstance => &["endpoint", "region", "service"],
-            Self::AwsEnvironment => &["region", "service"],
+    fn list_keys(self) -> Vec<&'static str> {
+        let own_keys: &[&str] = match self {
+            Self::AwsWebIdentity => &["endpoint", "token_file", "role_arn"],
+            Self::AwsContainer => &["endpoint", "token_file"],
+            Self::AwsInstance => &["endpoint"],
+            Self::AwsEnvironment => &[],
             Self::GoogleMetadata => &["endpoint", "scope"],
             Self::GoogleFile => &["endpoint", "credentials_file", "scope"],
             Self::AzureWorkload => &["endpoint", "token_file", "tenant_id", "client_id", "scope"],
             Self::AzureManaged => &["endpoint", "client_id", "scope"],
-        }
+            Self::AzureSecret => {
+                &["endpoint", "tenant_id", "client_id", "client_secret_env", "client_secret_file", "scope"]
+            }
+        };
+        [own_keys, if self.is_aws() { AWS_KEYS } else { &[] }].concat()
     }
 
     pub(crate) fn is_aws(self) -> bool {
@@ -125,6 +145,11 @@ impl IdentitySettings {
             ("role_arn", &self.role_arn),
             ("tenant_id", &self.tenant_id),
             ("client_id", &self.client_id),
+            ("assume_role_arn", &self.assume_role_arn),
+            ("external_id", &self.external_id),
+            ("sts_endpoint", &self.sts_endpoint),
+            ("client_secret_env", &self.client_secret_env),
+            ("client_secret_file", &self.client_secret_file),
             ("scope", &self.scope),
             ("region", &self.region),
             ("service", &self.service),

@@ -37,9 +37,12 @@ pub(crate) struct Transport {
     last_problem: Arc<Mutex<Option<String>>>,
 }
 
+pub(crate) fn encode(text: impl AsRef<str>) -> String {
+    utf8_percent_encode(text.as_ref(), ENCODED).to_string()
+}
+
 /// A query, or the body of a form.
 pub(crate) fn encode_pairs<T: AsRef<str>>(pairs: impl IntoIterator<Item = (T, T)>) -> String {
-    let encode = |text: T| utf8_percent_encode(text.as_ref(), ENCODED).to_string();
     pairs
         .into_iter()
         .map(|(name, value)| format!("{}={}", encode(name), encode(value)))
