@@ -29,7 +29,7 @@
 //! | `config`, `metrics`, `review` | what operators set, what they see, and what cannot work in their plans |
 //! | [`llm`] | the providers' APIs, without I/O |
 //! | `spans` | the stages of a request, for the access log and for traces |
-//! | `lazy_timeout`, `trace_id` | small tools |
+//! | `large_work`, `lazy_timeout`, `trace_id` | small tools |
 //! | [`limits`] | fixed maxima and timeouts |
 //!
 //! # Terms
@@ -82,6 +82,7 @@ mod envoy;
 pub mod forecast;
 mod http;
 mod identity;
+mod large_work;
 mod lazy_timeout;
 pub mod limits;
 pub mod llm;

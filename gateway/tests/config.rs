@@ -64,7 +64,13 @@ fn the_document_tells_every_key_and_its_default() {
         // These tables take any name as a key.
         let is_open = matches!(
             key,
-            "fallbacks" | "upstream.tenant_keys" | "upstream.tenant_key_files" | "upstream.aliases"
+            "fallbacks"
+                | "upstream.tenant_keys"
+                | "upstream.tenant_key_files"
+                | "upstream.aliases"
+                | "upstream.headers"
+                | "upstream.headers_env"
+                | "upstream.headers_file"
         );
         let is_known = is_open || known.iter().any(|known| known == key);
         assert!(is_known, "docs/reference/gateway-configuration.md tells of {key}, which does not exist");
@@ -83,7 +89,7 @@ fn the_document_tells_every_key_and_its_default() {
 fn the_examples_of_the_documents_are_read() {
     let folder = tempfile::tempdir().unwrap();
     let (authority, _) = Authority::make(folder.path(), "test", Validity::days(1)).unwrap();
-    for name in ["vertex.token", "ids.secret"] {
+    for name in ["vertex.token", "ids.secret", "azure.secret", "proxy.token"] {
         std::fs::write(folder.path().join(name), "a secret that is long enough to sign").unwrap();
     }
     for page in OTHERS.into_iter().chain([MANUAL, KEYS]) {

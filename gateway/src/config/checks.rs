@@ -294,6 +294,7 @@ impl Upstream {
         self.check_aliases(&mut say);
         self.check_cloud(&mut say);
         self.check_secrets(&mut say);
+        self.check_headers(&mut say);
         self.check_positive_settings(&mut say);
     }
 

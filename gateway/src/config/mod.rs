@@ -7,6 +7,7 @@ mod checks;
 mod clouds;
 mod connections;
 mod envoy;
+mod headers;
 mod paths;
 mod secrets;
 mod summary;
@@ -26,6 +27,7 @@ use crate::limits::{RESPONSE_PAUSE_MS, TRAFFIC_ROUND_MS};
 pub use clouds::Hosting;
 pub use connections::{Access, AccessMode, Ledger, Requests};
 pub use envoy::{Envoy, EnvoyCount, EnvoyUnit};
+pub(crate) use headers::{TRANSPORT_HEADERS, names_secret, parse_header_name, parse_header_value};
 pub use holdfast_config::{ConfigProblem, ConfigProblem as Problem};
 pub use holdfast_identities::{IdentitySettings, IdentitySource};
 pub use paths::{Method, PathRule};
@@ -187,6 +189,10 @@ impl Configuration for GatewayConfig {
             aliases: BTreeMap::from([("*".into(), "gpt-5.2".into())]),
             tenant_keys: BTreeMap::from([("*".into(), "ACME_OPENAI_KEY".into())]),
             tenant_key_files: BTreeMap::from([("*".into(), "acme.key".into())]),
+            headers: BTreeMap::from([("*".into(), "platform".into())]),
+            headers_env: BTreeMap::from([("*".into(), "APIM_KEY".into())]),
+            headers_file: BTreeMap::from([("*".into(), "apim.key".into())]),
+            pass_headers: vec!["x-ms-service-tier".into()],
             failover_errors: vec!["context_length_exceeded".into()],
             identity: Some(IdentitySettings::new(IdentitySource::AwsContainer)),
             hosted: Some(Hosting::Vertex),

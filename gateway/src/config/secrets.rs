@@ -86,8 +86,7 @@ impl ApiKey {
             Ok(value)
         };
         let key = source.read()?;
-        // A cloud's command prints its token in quotes if the output is JSON, and a copied key may have a zero-width space.
-        let key = key.trim_matches(|char: char| char.is_whitespace() || matches!(char, '"' | '\u{200b}'));
+        let key = holdfast_identities::trim_secret(&key);
         Ok(ApiKey { bearer: header(&format!("Bearer {key}"))?, plain: header(key)? })
     }
 

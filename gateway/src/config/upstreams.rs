@@ -49,6 +49,17 @@ pub struct Upstream {
     /// Files with such keys, by tenant.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tenant_key_files: BTreeMap<String, PathBuf>,
+    /// Headers for each request, with their values. They replace a caller's headers of the same name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
+    /// Such headers with a secret value, each with the environment variable that has it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers_env: BTreeMap<String, String>,
+    /// The same with files. The gateway follows their changes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers_file: BTreeMap<String, PathBuf>,
+    /// Callers' headers that pass, although the gateway would remove them.
+    pub pass_headers: Vec<String>,
     /// Environment variable with a secret that all gateways of the cluster share. It marks ids of stored responses as their
     /// tenant's. Empty: the upstream's API key serves as the secret.
     pub ids_secret_env: String,
@@ -130,6 +141,10 @@ impl Default for Upstream {
             hosted: None,
             tenant_keys: BTreeMap::new(),
             tenant_key_files: BTreeMap::new(),
+            headers: BTreeMap::new(),
+            headers_env: BTreeMap::new(),
+            headers_file: BTreeMap::new(),
+            pass_headers: Vec::new(),
             ids_secret_env: String::new(),
             ids_secret_file: PathBuf::new(),
             ca_file: PathBuf::new(),

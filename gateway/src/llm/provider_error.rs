@@ -90,13 +90,14 @@ pub(crate) enum Fault {
 
 impl Fault {
     /// What a status means by itself. 499 is nginx's, 520 and 524 are Cloudflare's, 598 and 599 those of other proxies.
+    /// Bedrock reports a model's failure with 424.
     pub(crate) fn from_status(status: StatusCode) -> Fault {
         match status.as_u16() {
             499 | 504 | 520 | 524 | 598 | 599 => Fault::Lost,
             401 | 402 | 407 => Fault::Account,
             403 => Fault::Forbidden,
             429 => Fault::RateLimit,
-            408 | 500.. => Fault::Server,
+            408 | 424 | 500.. => Fault::Server,
             _ => Fault::Request,
         }
     }

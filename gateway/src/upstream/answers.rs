@@ -47,27 +47,40 @@ pub(crate) struct ListError {
 }
 
 impl Upstream {
+    /// Tests its URL and the gateway's credential, at no cost. Returns the models that it lists.
+    pub(crate) async fn test(&self) -> Result<Vec<Value>, ListError> {
+        let without_list = match self.list_own_models().await {
+            Err(error) if error.status == 404 && self.config.hosted.is_none() => error,
+            listed => return listed,
+        };
+        // Bedrock and Vertex AI have no list. A provider refuses an empty chat as invalid only at the right path.
+        let api = self.config.main_api();
+        let empty_chat = Bytes::from_static(b"{}");
+        match self.fetch(&make_post(api.chat_path), empty_chat, &TenantId::platform(), api).await {
+            Err(ListError { status: 400 | 422, .. }) => Ok(Vec::new()),
+            Err(error) => Err(error),
+            Ok(_) => Err(without_list),
+        }
+    }
+
     /// The models that it lists for the gateway's own key. That costs nothing.
     pub(crate) async fn list_own_models(&self) -> Result<Vec<Value>, ListError> {
         let api = self.config.main_api();
-        let (mut head, ()) = Request::new(()).into_parts();
         if self.config.hosted.is_some() {
             // Vertex lists no models, so a token count shows whether it works.
             let model = self.config.aliases.values().chain(self.list_whole_names()).next();
-            head.method = Method::POST;
-            head.uri = Uri::from_static(vertex::COUNT_PATH);
-            head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
             let probe = vertex::make_probe(model.map_or("none", String::as_str));
-            self.fetch(&head, probe, &TenantId::platform(), api).await.map_err(|error| {
-                match (model, error.status) {
+            self.fetch(&make_post(vertex::COUNT_PATH), probe, &TenantId::platform(), api).await.map_err(
+                |error| match (model, error.status) {
                     (None, status @ (400 | 404)) => ListError {
                         status,
                         problem: "it answers, but a test needs a whole name in its `models`".to_owned(),
                     },
                     _ => error,
-                }
-            })?;
+                },
+            )?;
         }
+        let (mut head, ()) = Request::new(()).into_parts();
         head.uri = Uri::from_static(api.all_models.unwrap_or(MODELS_PATH));
         self.models(&head, &TenantId::platform(), api).await
     }
@@ -130,6 +143,14 @@ impl Upstream {
         let listed = listed.unwrap_or_else(|_| Err("it does not answer in time".to_owned()));
         listed.map_err(|problem| ListError { status, problem })
     }
+}
+
+fn make_post(path: &'static str) -> Parts {
+    let (mut head, ()) = Request::new(()).into_parts();
+    head.method = Method::POST;
+    head.uri = Uri::from_static(path);
+    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    head
 }
 
 fn models_in(body: &[u8]) -> Option<Vec<Value>> {

@@ -13,24 +13,13 @@ use percent_encoding::percent_decode_str;
 use tokio::runtime::Handle;
 
 use super::{NoAnswer, Upstream, Upstreams};
-use crate::limits::LARGE_BODY_BYTES;
+use crate::large_work::run_blocking_if_large;
 use crate::llm::vertex;
 
 /// How the gateway signs in at one upstream.
 pub(super) struct SignIn {
     identity: Arc<Identity>,
     signer: Option<AwsSigner>,
-}
-
-/// Runs work on a large body on another thread, so that small requests do not wait for it.
-async fn process_body<T: Send + 'static>(
-    body: Pieces,
-    work: impl FnOnce(Pieces) -> T + Send + 'static,
-) -> Result<T, NoAnswer> {
-    if body.remaining() < LARGE_BODY_BYTES {
-        return Ok(work(body));
-    }
-    tokio::task::spawn_blocking(|| work(body)).await.map_err(|error| NoAnswer::NotSent(error.to_string()))
 }
 
 impl Upstream {
@@ -71,7 +60,7 @@ impl Upstream {
         tenant: &TenantId,
     ) -> Result<Response<PooledBody>, NoAnswer> {
         if self.config.hosted.is_some() {
-            self.adapt_to_vertex(&mut request, path.to_owned()).await?;
+            self.adapt_to_vertex(&mut request, path)?;
         }
         let Some(SignIn { identity, signer }) = self.sign_in.as_ref().filter(|_| !self.has_key_of(tenant))
         else {
@@ -84,7 +73,8 @@ impl Upstream {
             if request.uri().path().contains("//") {
                 return Err(NoAnswer::Refused("the path has an empty segment".to_owned()));
             }
-            let hash = process_body(request.body().clone(), hash_body).await?;
+            let hash =
+                run_blocking_if_large(request.body().remaining(), || hash_body(request.body().clone()));
             signer
                 .sign(&mut request, self.pool.host(), &hash, &credential)
                 .await
@@ -115,11 +105,11 @@ impl Upstream {
         Ok(())
     }
 
-    async fn adapt_to_vertex(&self, request: &mut Request<Pieces>, path: String) -> Result<(), NoAnswer> {
-        let headers = request.headers().clone();
-        let adapted =
-            process_body(request.body().clone(), move |body| vertex::adapt(&path, &headers, body.joined()))
-                .await?;
+    fn adapt_to_vertex(&self, request: &mut Request<Pieces>, path: &str) -> Result<(), NoAnswer> {
+        let pieces = Vec::from_iter(request.body().iter().cloned());
+        let adapted = run_blocking_if_large(request.body().remaining(), || {
+            vertex::adapt(path, request.headers(), &pieces)
+        });
         let (method, body) = adapted.map_err(NoAnswer::Refused)?;
         let target = Uri::try_from([self.url.path().trim_end_matches('/'), &method].concat());
         *request.uri_mut() = target.map_err(|error| NoAnswer::Refused(error.to_string()))?;

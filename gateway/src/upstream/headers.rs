@@ -7,27 +7,11 @@ use axum::http::uri::PathAndQuery;
 use holdfast_proto::ledger::plan::LABELS_HEADER;
 use percent_encoding::percent_decode_str;
 
+use crate::config::{TRANSPORT_HEADERS, names_secret};
 use crate::llm::APIS;
 
-/// Headers that are not forwarded: those of one connection (RFC 9110, 7.6.1), and those that the gateway writes itself.
-const OWN_HEADERS: [HeaderName; 14] = [
-    header::CONNECTION,
-    header::PROXY_AUTHENTICATE,
-    header::PROXY_AUTHORIZATION,
-    header::TE,
-    header::TRAILER,
-    header::TRANSFER_ENCODING,
-    header::UPGRADE,
-    header::CONTENT_LENGTH,
-    header::HOST,
-    header::EXPECT,
-    // The gateway reads answers, and cannot read compressed ones.
-    header::ACCEPT_ENCODING,
-    // The caller's credential is for the gateway only.
-    header::AUTHORIZATION,
-    header::COOKIE,
-    header::SET_COOKIE,
-];
+/// The caller's credential is for the gateway only.
+const CREDENTIAL_HEADERS: [HeaderName; 3] = [header::AUTHORIZATION, header::COOKIE, header::SET_COOKIE];
 
 /// Prefixes of headers that concern only caller and gateway, or only gateway and provider. Each API adds its own.
 const PRIVATE_PREFIXES: [&str; 10] = [
@@ -81,32 +65,21 @@ const SITE_PREFIXES: [&str; 10] = [
     "access-control-",
 ];
 
-/// Prefixes of request headers that belong to a cloud's signature, choose a price, or can hide the usage in a response.
-const CLOUD_PREFIXES: [&str; 6] = [
-    "x-amz-",
-    "x-amzn-bedrock-service-tier",
-    "x-amzn-bedrock-performanceconfig-",
-    "x-vertex-ai-",
-    "x-goog-fieldmask",
-    "x-ms-service-tier",
-];
+/// Prefixes of the clouds' request headers. Such a header may choose who pays or at which price, or hide the usage.
+const CLOUD_PREFIXES: [&str; 4] = ["x-amz", "x-goog-", "x-vertex-", "x-ms-"];
 
-/// Ends of the names of headers and query parameters that carry secrets, without punctuation: `X-Api-Key`, `access_token`.
-const SECRET_ENDS: [&str; 14] = [
-    "key",
-    "token",
-    "secret",
-    "password",
-    "credential",
-    "credentials",
-    "signature",
-    "sig",
-    "auth",
-    "authorization",
-    "cookie",
-    "jwt",
-    "assertion",
-    "oidcdata",
+/// The headers of the clouds' SDKs that do none of this.
+const HARMLESS_CLOUD_HEADERS: [&str; 10] = [
+    "x-amzn-bedrock-guardrailidentifier",
+    "x-amzn-bedrock-guardrailversion",
+    "x-amzn-bedrock-request-metadata",
+    "x-amzn-bedrock-trace",
+    "x-amzn-trace-id",
+    "x-goog-api-client",
+    "x-goog-user-agent",
+    "x-ms-client-request-id",
+    "x-ms-return-client-request-id",
+    "x-ms-useragent",
 ];
 
 /// The headers that are forwarded, in either direction.
@@ -115,7 +88,8 @@ fn filter_forwarded(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &
     let listed = headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok());
     let listed: Vec<&str> = listed.flat_map(|value| value.split(',')).map(str::trim).collect();
     headers.iter().filter(move |(name, _)| {
-        !OWN_HEADERS.contains(name)
+        !TRANSPORT_HEADERS.contains(name)
+            && !CREDENTIAL_HEADERS.contains(name)
             && !is_private(name.as_str())
             && !listed.iter().any(|listed| listed.eq_ignore_ascii_case(name.as_str()))
     })
@@ -132,10 +106,10 @@ fn names_person(name: &str) -> bool {
             && name.split(['-', '_']).any(|word| PERSONAL_WORDS.contains(&word)))
 }
 
-/// Whether a header of a request has the prefix of an API, and is not one of those that say how to read the request.
+/// Whether a header of a request has the prefix of a cloud or an API, and is not known to be harmless.
 fn may_choose_account(name: &str) -> bool {
     let mut known = APIS.iter().map(|api| api.request_headers);
-    CLOUD_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    (CLOUD_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !HARMLESS_CLOUD_HEADERS.contains(&name))
         || known.any(|(prefix, kept)| name.strip_prefix(prefix).is_some_and(|rest| !kept.contains(&rest)))
 }
 
@@ -150,12 +124,20 @@ pub(crate) fn names_model(name: &str) -> bool {
 }
 
 /// The headers of a request that go upstream: without the caller's secrets and name, and without a say in the model or the platform's account.
-pub(crate) fn for_upstream(headers: &HeaderMap) -> HeaderMap {
+/// `allowed`: the operator's exceptions.
+pub(crate) fn for_upstream(headers: &HeaderMap, allowed: &[String]) -> HeaderMap {
     let public = filter_forwarded(headers).filter(|(name, _)| {
         let name = name.as_str();
         !(names_secret(name) || names_person(name) || may_choose_account(name) || names_model(name))
     });
-    public.map(|(name, value)| (name.clone(), value.clone())).collect()
+    let mut passed: HeaderMap = public.map(|(name, value)| (name.clone(), value.clone())).collect();
+    for name in allowed.iter().filter_map(|name| HeaderName::try_from(name).ok()) {
+        passed.remove(&name);
+        for value in headers.get_all(&name) {
+            passed.append(&name, value.clone());
+        }
+    }
+    passed
 }
 
 /// The headers of an answer that go to the caller, with room for the gateway's own.
@@ -181,15 +163,6 @@ pub(crate) fn address(requested: &PathAndQuery) -> Cow<'_, str> {
     let kept: Vec<&str> = query.split('&').filter(|pair| !is_secret(pair)).collect();
     let mark = if kept.is_empty() { "" } else { "?" };
     Cow::Owned(format!("{}{mark}{}", requested.path(), kept.join("&")))
-}
-
-/// Whether a header or a query parameter with this name carries a secret.
-fn names_secret(name: &str) -> bool {
-    let backwards =
-        name.bytes().rev().filter(u8::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase());
-    let ends_with = |end: &str| backwards.clone().take(end.len()).eq(end.bytes().rev());
-    // `page_token` is a position in a list, and `metadata[key]` is a filter.
-    SECRET_ENDS.into_iter().any(ends_with) && !ends_with("pagetoken") && !name.contains('[')
 }
 
 #[cfg(test)]
@@ -235,7 +208,7 @@ mod tests {
         let passes = |name: &'static str| {
             let headers =
                 HeaderMap::from_iter([(HeaderName::from_static(name), HeaderValue::from_static("a"))]);
-            !for_upstream(&headers).is_empty()
+            !for_upstream(&headers, &[]).is_empty()
         };
         for personal in [
             "x-openwebui-user-name",
@@ -262,40 +235,6 @@ mod tests {
             "session-id",
         ] {
             assert!(passes(other), "{other}");
-        }
-    }
-
-    #[test]
-    fn names_of_secrets_are_known() {
-        for secret in [
-            "api-key",
-            "X-Api-Key",
-            "x-goog-api-key",
-            "key",
-            "api_key",
-            "access_token",
-            "x-forwarded-access-token",
-            "x-amz-security-token",
-            "X-Amz-Signature",
-            "x-auth-token",
-            "cf-access-jwt-assertion",
-            "x-original-authorization",
-            "ocp-apim-subscription-key",
-        ] {
-            assert!(names_secret(secret), "{secret}");
-        }
-        for other in [
-            "api-version",
-            "page_token",
-            "pageToken",
-            "metadata[key]",
-            "after",
-            "content-type",
-            "openai-beta",
-            "x-stainless-lang",
-            "",
-        ] {
-            assert!(!names_secret(other), "{other}");
         }
     }
 }

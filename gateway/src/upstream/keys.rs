@@ -1,18 +1,22 @@
-//! The API keys that the gateway sends to an upstream. A key from a file is read again regularly, because it may be a
+//! The API keys and own headers that the gateway sends to an upstream. A key from a file is read again regularly, because it may be a
 //! token that expires within an hour.
 
 use std::collections::BTreeMap;
 
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use holdfast_proto::ledger::ids::TenantId;
 use parking_lot::RwLock;
 
 use super::{Upstream, Upstreams};
-use crate::config::{self, ApiKey, Source};
+use crate::config::{self, ApiKey, Source, parse_header_name, parse_header_value};
 
-/// The gateway's own key at an upstream, and the keys of single tenants.
+/// The gateway's own key at an upstream, the keys of single tenants, and the upstream's own headers.
 pub(super) struct Keys {
     pub(super) shared: Option<Key>,
     by_tenant: BTreeMap<TenantId, Key>,
+    plain_headers: Vec<(HeaderName, HeaderValue)>,
+    /// In the order of [`config::Upstream::header_sources`].
+    secret_headers: Vec<(HeaderName, Key)>,
 }
 
 pub(super) struct Key(RwLock<KeyState>);
@@ -63,7 +67,25 @@ impl Keys {
                 tenant.parse::<TenantId>().map_err(|error| format!("the tenant {tenant:?} {error}"))?;
             by_tenant.insert(name, Key::new(ApiKey::read(source)?));
         }
-        Ok(Keys { shared: config.api_key()?.map(Key::new), by_tenant })
+        let mut plain_headers = Vec::new();
+        for (name, value) in &config.headers {
+            plain_headers.push((parse_header_name(name)?, parse_header_value(value)?));
+        }
+        let mut secret_headers = Vec::new();
+        for (name, source) in config.header_sources() {
+            secret_headers.push((parse_header_name(name)?, Key::new(ApiKey::read(source)?)));
+        }
+        Ok(Keys { shared: config.api_key()?.map(Key::new), by_tenant, plain_headers, secret_headers })
+    }
+
+    /// Sets the upstream's own headers, in place of the caller's.
+    pub(super) fn add_headers(&self, headers: &mut HeaderMap) {
+        for (name, value) in &self.plain_headers {
+            headers.insert(name, value.clone());
+        }
+        for (name, secret) in &self.secret_headers {
+            headers.insert(name, secret.current().plain);
+        }
     }
 
     /// The key for a request of this tenant.
@@ -77,7 +99,10 @@ impl Keys {
     }
 
     fn all(&self) -> impl Iterator<Item = &Key> {
-        self.shared.iter().chain(self.by_tenant.values())
+        self.shared
+            .iter()
+            .chain(self.by_tenant.values())
+            .chain(self.secret_headers.iter().map(|(_, secret)| secret))
     }
 }
 
@@ -93,6 +118,9 @@ impl Upstream {
         let keys: Vec<ApiKey> =
             self.keys.all().flat_map(|key| [key.current(), key.0.read().previous.clone()]).collect();
         let mut keys: Vec<&str> = keys.iter().filter_map(|key| key.plain.to_str().ok()).collect();
+        // A header's value may be `Bearer SECRET`, and an error may repeat only the secret.
+        let without_scheme = Vec::from_iter(keys.iter().filter_map(|key| Some(key.split_once(' ')?.1)));
+        keys.extend(without_scheme);
         let identity_secrets = self.identity().map(|identity| identity.list_secrets()).unwrap_or_default();
         keys.extend(identity_secrets.iter().map(String::as_str));
         // Replace the longest keys first, because one key may be the beginning of another.
@@ -119,6 +147,9 @@ impl Upstreams {
                     "the earlier key also signs the ids of responses, files and batches, so they become invalid at the next reload or \
                      restart; a key that changes needs `ids_secret_file` or `ids_secret_env`"
                 );
+            }
+            for ((_, secret), (_, source)) in keys.secret_headers.iter().zip(config.header_sources()) {
+                secret.follow(source);
             }
             for (tenant, source) in config.tenant_key_sources() {
                 if let Some(key) = tenant.parse().ok().and_then(|name: TenantId| keys.by_tenant.get(&name)) {

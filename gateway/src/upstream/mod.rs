@@ -14,6 +14,7 @@ mod sdk_paths;
 mod selection;
 mod sharing;
 mod slots;
+mod unknown_operations;
 mod waits;
 
 use std::borrow::Cow;
@@ -218,7 +219,8 @@ impl Upstream {
         let sending = {
             let mut request = Request::new(body);
             (*request.method_mut(), *request.uri_mut()) = (from.method.clone(), self.target(sdk, &from.uri)?);
-            *request.headers_mut() = for_upstream(&from.headers);
+            *request.headers_mut() = for_upstream(&from.headers, &self.config.pass_headers);
+            self.keys.add_headers(request.headers_mut());
             self.identify(sdk, request.headers_mut(), tenant, request_api);
             if self.sign_in.is_some() || self.config.hosted.is_some() {
                 Either::Left(Box::pin(self.send_to_cloud(request, from.uri.path(), tenant)))
@@ -226,6 +228,9 @@ impl Upstream {
                 Either::Right(Box::pin(self.pool.send_pieces(request)).err_into())
             }
         };
+        if unknown_operations::is_optional_path(from.uri.path()) {
+            return Box::pin(async { Ok(unknown_operations::correct_status(sending.await?).await) }).await;
+        }
         sending.await
     }
 

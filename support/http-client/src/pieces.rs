@@ -10,6 +10,11 @@ use bytes::{Buf, Bytes};
 pub struct Pieces(VecDeque<Bytes>);
 
 impl Pieces {
+    /// The pieces in their order. None is empty.
+    pub fn iter(&self) -> impl Iterator<Item = &Bytes> {
+        self.0.iter()
+    }
+
     /// All bytes in one place. Copies them if there are several pieces.
     pub fn joined(&self) -> Bytes {
         match self.0.front() {

@@ -171,7 +171,7 @@ pub(super) async fn test(call: &Call) -> Answer<UpstreamTest> {
     let has_requested_name = |upstream: &&Arc<Upstream>| call.part.as_deref() == Some(name_of(upstream));
     let upstream = call.api.upstreams.borrow().iter().find(has_requested_name).cloned();
     let upstream = upstream.ok_or_else(|| Problem::not_found("this gateway has no such upstream"))?;
-    let listed = upstream.list_own_models().await.map_err(|error| error.problem);
+    let listed = upstream.test().await.map_err(|error| error.problem);
     upstream.health().test_problem = listed.as_ref().err().cloned();
     Ok(match listed {
         Ok(models) => {

@@ -30,9 +30,14 @@ pub(crate) fn make_probe(model: &str) -> Bytes {
     json!({"model": model, "messages": [{"role": "user", "content": "Hello"}]}).to_string().into()
 }
 
-/// Returns the path below the upstream's URL, and the new body.
-pub(crate) fn adapt(path: &str, headers: &HeaderMap, body: Bytes) -> Result<(String, Vec<Bytes>), String> {
-    let mut body = Body::from_bytes(body).map_err(|error| error.to_string())?;
+/// Returns the path below the upstream's URL, and the new body. It shares its large values with `pieces`, so the memory
+/// ceiling has already counted them.
+pub(crate) fn adapt(
+    path: &str,
+    headers: &HeaderMap,
+    pieces: &[Bytes],
+) -> Result<(String, Vec<Bytes>), String> {
+    let mut body = Body::from_pieces(pieces).map_err(|error| error.to_string())?;
     let model: String = body.read("model").map_err(|error| error.to_string())?.unwrap_or_default();
     // Any other character could lead to another method or project, with the gateway's credential.
     if model.is_empty() || !model.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte))

@@ -110,6 +110,27 @@ impl Body {
         }
     }
 
+    /// Reads one whole body, or what [`Body::pieces`] has written. Large values are shared, not copied.
+    pub(crate) fn from_pieces(pieces: &[Bytes]) -> Result<Body, BodyError> {
+        if let [whole] = pieces {
+            return Body::from_bytes(whole.clone());
+        }
+        let mut fields = BTreeMap::new();
+        // Small fields and a large value take turns. The name of the large value comes last, also in the alphabet.
+        for pair in pieces.chunks(2) {
+            let small = pair[0].strip_prefix(b"{").or_else(|| pair[0].strip_prefix(b",")).unwrap_or(&pair[0]);
+            let end: &[u8] = if pair.len() == 2 { b"null}" } else { b"" };
+            let Body(mut part) = Body::from_bytes([b"{", small, end].concat().into())?;
+            if let Some((large, field)) = pair.get(1).zip(part.values_mut().next_back()) {
+                let text = ByteString::try_from(large.clone())
+                    .map_err(|error| BodyError::NotAnObject(error.to_string()))?;
+                *field = Field { text, outline: None };
+            }
+            fields.extend(part);
+        }
+        Ok(Body(fields))
+    }
+
     fn try_scan(bytes: Bytes) -> Option<Body> {
         let text = ByteString::try_from(bytes).ok()?;
         let mut fields = BTreeMap::new();

@@ -64,6 +64,24 @@ fn only_objects_are_bodies() {
     }
 }
 
+#[test]
+fn pieces_are_read_again_without_a_copy_of_large_values() {
+    let locate_large =
+        |pieces: &[Bytes]| Vec::from_iter(pieces.iter().skip(1).step_by(2).map(|piece| piece.as_ptr()));
+    for seed in 0..200 {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let mut body = Body::parse(b"{}").unwrap();
+        for _ in 0..random.random_range(0..8) {
+            let name = ["", "a", "\"", "\n", "é", ",", "{", "model", "Z"].choose(&mut random).unwrap();
+            body.set(name, &"ü".repeat(*[0, 3, PIECE_BYTES_MIN].choose(&mut random).unwrap()));
+        }
+        let pieces = body.pieces();
+        let again = Body::from_pieces(&pieces).unwrap().pieces();
+        assert_eq!(again, pieces, "seed {seed}");
+        assert_eq!(locate_large(&again), locate_large(&pieces), "seed {seed}");
+    }
+}
+
 const ROUNDS: usize = 5_000;
 
 /// Parts of strings. The first [`RIGHT_PARTS`] are valid.

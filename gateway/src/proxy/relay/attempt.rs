@@ -26,11 +26,12 @@ use super::outgoing::UpstreamBody;
 use super::reply::{Caller, ReplyContext, ReplyTail};
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
+use crate::large_work::run_blocking_if_large;
 use crate::llm::{
     Api, ExpectedFormat, Fault, ProviderError, Verdict, is_error, redact_forbidden, without_account_ids,
 };
 use crate::proxy::request::parsed::ParsedRequest;
-use crate::proxy::services::{Services, readers};
+use crate::proxy::services::Services;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::tally::UsageTally;
 use crate::upstream::{AcceptedFields, NoAnswer, Upstream, collect};
@@ -278,7 +279,7 @@ impl Relay<'_> {
             failure = self.failure_of_account(head.status, &body, Some(&sent), upstream);
         } else {
             let judge = || Verdict::from_body(self.parsed.form, expected, content_type(&head.headers), &body);
-            match readers::run_blocking_if_large(body.len(), judge) {
+            match run_blocking_if_large(body.len(), judge) {
                 Verdict::Answer => {}
                 Verdict::Nothing => failure = Some(self.failure_without_answer(&body, upstream)),
                 Verdict::Error(error) => {

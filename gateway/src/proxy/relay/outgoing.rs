@@ -15,10 +15,10 @@ use bytes::Bytes;
 use holdfast_https::Pieces;
 
 use crate::config::CompletionBound;
+use crate::large_work::run_blocking_if_large;
 use crate::limits::REFUSAL_BYTES_MAX;
 use crate::llm::{Body, BodyError, Form, Multipart, ask_for_usage, lower_completion};
 use crate::proxy::request::parsed::ParsedRequest;
-use crate::proxy::services::readers;
 use crate::upstream::AcceptedFields;
 
 /// The field of [`AcceptedFields::stream_options`].
@@ -154,9 +154,7 @@ impl UpstreamBody {
         self.adapt(&mut body, accepted, added);
         rename(&mut body);
         match &self.upload {
-            Some(upload) => {
-                readers::run_blocking_if_large(upload.bytes(), || upload.write(&body.to_bytes())).into()
-            }
+            Some(upload) => run_blocking_if_large(upload.bytes(), || upload.write(&body.to_bytes())).into(),
             None => Pieces::from_iter(body.pieces()),
         }
     }

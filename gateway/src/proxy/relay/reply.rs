@@ -17,8 +17,8 @@ use serde::de::IgnoredAny;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::answer::{ErrorAnswer, RESERVATION, RemainingQuota};
+use crate::large_work::run_blocking_if_large;
 use crate::proxy::services::idempotency::Key;
-use crate::proxy::services::readers;
 use crate::proxy::services::replays::Replays;
 use crate::proxy::stored::ids::TenantIds;
 use crate::upstream::headers::for_caller;
@@ -173,7 +173,7 @@ impl ReplyContext {
     /// Marks the ids of stored objects as the tenant's. Takes a whole body or whole events.
     pub(crate) fn tag_ids(&self, text: Bytes) -> Bytes {
         match &self.ids {
-            Some(ids) => readers::run_blocking_if_large(text.len(), || ids.tag_ids(text)),
+            Some(ids) => run_blocking_if_large(text.len(), || ids.tag_ids(text)),
             None => text,
         }
     }

@@ -11,9 +11,9 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
 use crate::answer::ErrorAnswer;
+use crate::large_work::run_blocking_if_large;
 use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT, SECRET_KEY_BYTES_MIN};
 use crate::llm::{AccountError, ProviderError, parse_abridged, without_account_ids};
-use crate::proxy::services::readers;
 use crate::upstream::Upstream;
 
 /// What the caller reads instead of an error about the platform's account.
@@ -35,7 +35,7 @@ pub(super) fn detect_account_error(error_body: &[u8], head: &Parts, sent: &Piece
         .into_iter()
         .chain(head.headers.values().map(HeaderValue::as_bytes))
         .collect();
-    readers::run_blocking_if_large(request.iter().map(|part| part.len()).sum(), || {
+    run_blocking_if_large(request.iter().map(|part| part.len()).sum(), || {
         AccountError::detect(error_body, &request)
     })
 }

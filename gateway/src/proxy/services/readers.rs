@@ -6,24 +6,14 @@ use std::time::Instant;
 
 use axum::http::StatusCode;
 use holdfast_client::{Slot, TenantId, Turn};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::Services;
 use crate::answer::ErrorAnswer;
-use crate::limits::{HUGE_BODY_BYTES, LARGE_BODY_BYTES};
+use crate::large_work::run_blocking_if_large;
+use crate::limits::HUGE_BODY_BYTES;
 
 /// About how much of a usual body is read in a microsecond.
 const BYTES_PER_US: u64 = 1_000;
-
-/// Does some work on so many bytes. If they are many, another thread takes over the other requests of this thread.
-pub(crate) fn run_blocking_if_large<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
-    let has_threads = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
-    if bytes >= LARGE_BODY_BYTES && Handle::try_current().is_ok_and(has_threads) {
-        tokio::task::block_in_place(work)
-    } else {
-        work()
-    }
-}
 
 /// Waits until a tenant may read so many bytes. Tenants take turns, by the time that their work has taken.
 pub(crate) async fn wait_for_turn(

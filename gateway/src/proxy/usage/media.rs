@@ -6,8 +6,8 @@ use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::plan::{Bill, Metered, Price};
 
 use super::tally::UsageTally;
+use crate::large_work::run_blocking_if_large;
 use crate::llm::{Media, MediaAnswer};
-use crate::proxy::services::readers;
 
 impl UsageTally {
     /// How a request for a medium has ended, by its whole answer.
@@ -20,7 +20,7 @@ impl UsageTally {
         let mut answer = MediaAnswer::default();
         let kind = headers.get(CONTENT_TYPE).map(|kind| kind.as_bytes());
         let is_json = kind.is_some_and(|kind| kind.starts_with(b"application/json"));
-        readers::run_blocking_if_large(body.len(), || answer.read_body(media, body, is_json));
+        run_blocking_if_large(body.len(), || answer.read_body(media, body, is_json));
         self.record_media_answer(media, &answer)
     }
 

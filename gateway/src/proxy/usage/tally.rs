@@ -20,12 +20,13 @@ use holdfast_proto::usage::GUESSED_PRICE;
 
 use super::batch_hold::BatchHold;
 use super::trail::Trail;
+use crate::large_work::run_blocking_if_large;
 use crate::llm::{Answer, AnswerNames, Estimate, Form, Pricing, Seen, Usage, read_named_answer};
 use crate::metrics::gen_ai::{Measurement, Operation};
 use crate::proxy::request::owner::Owner;
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::request::prices::Prices;
-use crate::proxy::services::{Services, readers};
+use crate::proxy::services::Services;
 
 /// What is known of a request while it runs.
 #[derive(Clone)]
@@ -105,7 +106,7 @@ impl UsageTally {
     /// How the operation ended, by its whole answer.
     pub(crate) fn record_body(&mut self, body: &[u8]) -> OperationEnd {
         let (Answer { usage, completion, .. }, names) =
-            readers::run_blocking_if_large(body.len(), || read_named_answer(self.form, body));
+            run_blocking_if_large(body.len(), || read_named_answer(self.form, body));
         self.trail.record_names(&names);
         let names = &names;
         let lacks_completion = usage.is_none_or(|usage| usage.classes.completion() == 0);

@@ -107,6 +107,7 @@ impl Setup {
             aliases: upstream.list_aliases().map(|(alias, name)| (alias.to_owned(), name.into())).collect(),
             weight: upstream.weight,
             api_key_file: key_file.to_owned(),
+            headers_file: [("x-subscription".to_owned(), key_file.to_owned())].into(),
             first_byte_ms: self.first_byte_ms,
             finish_abandoned_streams: upstream.finishes_abandoned_streams,
             retry_wait_ms_max: if upstream.retries { 1_000 } else { 0 },

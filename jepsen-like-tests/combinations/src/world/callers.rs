@@ -129,6 +129,9 @@ impl World {
     async fn forward(&self, number: usize, gateway: usize, trace_id: &str) -> Reply {
         let request = &self.case.requests[number];
         let mut headers = vec![
+            // The gateway must replace the first and remove the second. Otherwise a provider sees the secret.
+            ("x-subscription", request.caller.secret()),
+            ("x-amzn-bedrock-projectidentifier", request.caller.secret()),
             ("traceparent", format!("00-{trace_id}-00f067aa0ba902b7-01")),
             ("x-holdfast-labels", format!("{REQUEST_LABEL}={number}")),
         ];

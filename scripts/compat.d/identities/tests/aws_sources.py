@@ -6,8 +6,9 @@ import time
 
 import botocore.session
 from mocks import Response, TokenService, format_time, json_response, new_secret, parse_fields
+from signatures import REGION, verify_signature
 
-REGION = "eu-west-1"
+OTHER_ROLE = "arn:aws:iam::210987654321:role/models"
 ROLE = "arn:aws:iam::123456789012:role/models/gateway+eu"
 
 
@@ -32,23 +33,17 @@ class AwsSource(TokenService):
         }
 
 
-class AwsWebIdentity(AwsSource):
-    source = "aws-web-identity"
-    sdk_provider = "assume-role-with-web-identity"
-    variable_names = {"endpoint": "AWS_ENDPOINT_URL_STS", "role_arn": "AWS_ROLE_ARN", "token_file": "AWS_WEB_IDENTITY_TOKEN_FILE"}
-
-    def settings(self):
-        return {"region": REGION, "role_arn": ROLE, "token_file": str(self.token_file)}
-
-    def respond(self, request):
+class Sts(AwsSource):
+    def read_fields(self, request):
         # AWS's query protocol has both forms.
         assert (request.method, request.path) in [("POST", "/"), ("GET", "/")]
         fields = request.form() if request.method == "POST" else parse_fields(request.query)
-        assert "Authorization" not in request.headers
         assert re.fullmatch(r"[\w+=,.@-]{2,64}", fields.pop("RoleSessionName"))
         assert 900 <= int(fields.pop("DurationSeconds", 3600)) <= 3600
-        action = "AssumeRoleWithWebIdentity"
-        assert fields == {"Action": action, "Version": "2011-06-15", "RoleArn": ROLE, "WebIdentityToken": self.subject_token}
+        assert fields.pop("Version") == "2011-06-15"
+        return fields
+
+    def grant(self, action):
         credential = self.issue()
         document = f"""<{action}Response xmlns="https://sts.amazonaws.com/doc/2011-06-15/">
           <{action}Result>
@@ -67,6 +62,42 @@ class AwsWebIdentity(AwsSource):
           <ResponseMetadata><RequestId>1</RequestId></ResponseMetadata>
         </{action}Response>"""
         return Response(200, document, {"Content-Type": "text/xml"})
+
+
+class AwsWebIdentity(Sts):
+    source = "aws-web-identity"
+    sdk_provider = "assume-role-with-web-identity"
+    variable_names = {"endpoint": "AWS_ENDPOINT_URL_STS", "role_arn": "AWS_ROLE_ARN", "token_file": "AWS_WEB_IDENTITY_TOKEN_FILE"}
+
+    def settings(self):
+        return {"region": REGION, "role_arn": ROLE, "token_file": str(self.token_file)}
+
+    def respond(self, request):
+        assert "Authorization" not in request.headers
+        action = "AssumeRoleWithWebIdentity"
+        assert self.read_fields(request) == {"Action": action, "RoleArn": ROLE, "WebIdentityToken": self.subject_token}
+        return self.grant(action)
+
+
+class AwsOtherAccount(Sts):
+    """A role that trusts the credentials of one source."""
+
+    external_id = "holdfast+eu/1:a=b"
+
+    def __init__(self, folder, trusted):
+        super().__init__(folder)
+        self.trusted = trusted
+
+    def identity(self):
+        return self.trusted.identity() | {"assume_role_arn": OTHER_ROLE, "external_id": self.external_id, "sts_endpoint": self.url}
+
+    def respond(self, request):
+        verify_signature(request, self.url, "sts", self.trusted.valid_credentials())
+        fields = self.read_fields(request)
+        if fields.pop("ExternalId", None) != self.external_id:
+            return Response(403, "<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>")
+        assert fields == {"Action": "AssumeRole", "RoleArn": OTHER_ROLE}
+        return self.grant("AssumeRole")
 
 
 class AwsContainer(AwsSource):
@@ -101,7 +132,9 @@ class AwsInstance(AwsSource):
         assert request.method == "GET"
         assert request.headers["X-aws-ec2-metadata-token"] == self.metadata_token
         roles = "/latest/meta-data/iam/security-credentials/"
-        if request.target == roles:
+        if request.target == "/latest/meta-data/placement/availability-zone":
+            return Response(200, f"{REGION}b")
+        if request.target in [roles, roles.rstrip("/")]:
             return Response(200, "gateway")
         assert request.target == f"{roles}gateway"
         document = {"Code": "Success", "LastUpdated": format_time(time.time()), "Type": "AWS-HMAC", **self.issue_document()}

@@ -1,6 +1,6 @@
 """Mocks of the sources of Microsoft Entra ID's access tokens."""
 
-from azure.identity import ManagedIdentityCredential, WorkloadIdentityCredential
+from azure.identity import EnvironmentCredential, ManagedIdentityCredential, WorkloadIdentityCredential
 from mocks import TokenService, json_response, parse_fields
 from tls import TlsTokenService
 
@@ -43,6 +43,33 @@ class AzureWorkload(AzureSource, TlsTokenService):
         }
         lives = {"expires_in": self.life_s, "ext_expires_in": 2 * self.life_s}
         return json_response({"token_type": "Bearer", "access_token": self.issue().token, **lives})
+
+
+class AzureSecret(AzureSource, TlsTokenService):
+    source = "azure-secret"
+    variable_names = {"endpoint": "AZURE_AUTHORITY_HOST", "tenant_id": "AZURE_TENANT_ID", "client_id": "AZURE_CLIENT_ID"}
+
+    def settings(self):
+        return {"tenant_id": TENANT, "client_id": CLIENT}
+
+    def variables(self):
+        return super().variables() | {"AZURE_CLIENT_SECRET": self.subject_token}
+
+    def sdk_credentials(self):
+        return EnvironmentCredential(disable_instance_discovery=True)
+
+    def respond(self, request):
+        path = f"/{TENANT}/oauth2/v2.0/token"
+        if (request.method, request.target) == ("GET", f"/{TENANT}/v2.0/.well-known/openid-configuration"):
+            issuer = f"{self.url}/{TENANT}/v2.0"
+            return json_response({"issuer": issuer, "authorization_endpoint": f"{issuer}/authorize", "token_endpoint": self.url + path})
+        assert (request.method, request.target) == ("POST", path)
+        fields = request.form()
+        assert fields.pop("client_info", "1") == "1"
+        if fields.pop("client_secret") != self.subject_token:
+            return json_response({"error": "invalid_client", "error_codes": [7000215]}, 401)
+        assert fields == {"grant_type": "client_credentials", "client_id": CLIENT, "scope": f"{self.resource}/.default"}
+        return json_response({"token_type": "Bearer", "access_token": self.issue().token, "expires_in": self.life_s})
 
 
 class AzureManaged(AzureSource):

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-pytest.register_assert_rewrite("mocks", "gateways", "providers", "aws_sources", "azure_sources", "google_sources")
+pytest.register_assert_rewrite("mocks", "gateways", "providers", "signatures", "aws_sources", "azure_sources", "google_sources")
 
 import tenants  # noqa: E402
 from gateways import Gateway, assert_no_secret  # noqa: E402

@@ -20,7 +20,7 @@ def send(url, target, body=None, headers=None):
     """Sends the target as it is written, which the SDKs do not."""
     headers = ({"Content-Type": "application/json"} if body else {}) | (headers or {})
     with closing(HTTPConnection(url.removeprefix("http://"), timeout=tenants.PATIENCE_S)) as connection:
-        connection.request("POST" if body else "GET", target, body and json.dumps(body), headers)
+        connection.request("GET" if body is None else "POST", target, body and json.dumps(body), headers)
         answer = connection.getresponse()
         return Response(answer.status, answer.read().decode(), answer.headers)
 
@@ -106,6 +106,13 @@ class Gateway:
 
     def message(self, headers=None, **fields):
         return self.ask("/v1/messages", {"model": "claude-haiku-4-5", **PROMPT, **fields}, VERSION | (headers or {}))
+
+    def test_upstream(self, name):
+        """The problem that the console's Test shows, or None."""
+        answer = send(self.url, f"/api/admin/upstreams/{name}/test", "")
+        assert answer.status == 200, answer.text
+        assert_no_secret(answer.text)
+        return json.loads(answer.text).get("problem")
 
     def booked_micros(self):
         path = f"/api/quota/{self.tenant}"

@@ -3,15 +3,17 @@
 import importlib
 import json
 import re
+from email.message import Message
 from urllib.parse import unquote
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from google.auth import compute_engine, identity_pool
+from google.auth import aws, compute_engine, identity_pool
 from google.auth.transport.requests import Request as Transport
 from google.oauth2 import service_account
-from mocks import TokenService, format_time, json_response, new_secret, parse_fields
+from mocks import Request, TokenService, format_time, json_response, new_secret, parse_fields
+from signatures import REGION, verify_signature
 from tls import TlsTokenService
 
 SCOPE = "https://www.googleapis.com/auth/cloud-platform"
@@ -126,17 +128,19 @@ class GoogleExternalAccount(GoogleFile):
     def exchange_token(self):
         return self.issue().token
 
+    def check_subject(self, kind, token):
+        assert (kind, token) == (JWT, self.subject_token)
+
     def respond(self, request):
         assert (request.method, request.target) == ("POST", self.path)
         assert "Authorization" not in request.headers
         fields = request.form()
         assert fields.pop("scope") in self.exchange_scopes
+        self.check_subject(fields.pop("subject_token_type"), fields.pop("subject_token"))
         assert fields == {
             "grant_type": "urn:ietf:params:oauth:grant-type:token-exchange",
             "audience": POOL,
             "requested_token_type": ACCESS_TOKEN,
-            "subject_token": self.subject_token,
-            "subject_token_type": JWT,
         }
         return self.token_response(self.exchange_token(), issued_token_type=ACCESS_TOKEN)
 
@@ -165,3 +169,44 @@ class GoogleImpersonation(GoogleExternalAccount, TlsTokenService):
         assert fields == {"scope": [SCOPE]}
         credential = self.issue()
         return json_response({"accessToken": credential.token, "expireTime": format_time(credential.expiry_s)})
+
+
+class GoogleFromAws(GoogleExternalAccount):
+    """Checks the signed request in a subject token as AWS would."""
+
+    token_type = "urn:ietf:params:aws:token-type:aws4_request"
+    query = "Action=GetCallerIdentity&Version=2011-06-15"
+
+    def __init__(self, folder, trusted):
+        self.trusted = trusted
+        super().__init__(folder)
+
+    def file_content(self, token_url):
+        source = {
+            "environment_id": "aws1",
+            "region_url": f"{self.trusted.url}/latest/meta-data/placement/availability-zone",
+            "url": f"{self.trusted.url}/latest/meta-data/iam/security-credentials",
+            "imdsv2_session_token_url": f"{self.trusted.url}/latest/api/token",
+            "regional_cred_verification_url": "https://sts.{region}.amazonaws.com?" + self.query,
+        }
+        return super().file_content(token_url) | {"subject_token_type": self.token_type, "credential_source": source}
+
+    def sdk_credentials(self):
+        return aws.Credentials.from_file(self.credentials_file, scopes=[SCOPE])
+
+    def check_subject(self, kind, token):
+        assert kind == self.token_type
+        assert re.fullmatch(r"[\w%/.~-]+", token), "the token is not URL-encoded"
+        document = json.loads(unquote(token))
+        headers = Message()
+        for header in document.pop("headers"):
+            headers[header["key"]] = header["value"]
+        url = f"https://sts.{REGION}.amazonaws.com"
+        assert document == {"method": "POST", "url": f"{url}?{self.query}"}
+        assert sorted(headers) == ["Authorization", "host", "x-amz-date", "x-amz-security-token", "x-goog-cloud-target-resource"]
+        assert headers["x-goog-cloud-target-resource"] == POOL
+        verify_signature(Request("POST", f"/?{self.query}", headers, b""), url, "sts", self.trusted.valid_credentials())
+
+
+class GoogleImpersonationFromAws(GoogleFromAws, GoogleImpersonation):
+    pass

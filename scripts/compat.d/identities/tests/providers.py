@@ -1,20 +1,15 @@
 """Mocks of the clouds' model APIs. They check credential and shape of a request, and get the answer from the stand-in."""
 
-import calendar
-import hashlib
 import json
 import re
-import time
-from urllib.parse import parse_qsl, unquote
+from urllib.parse import unquote
 
 import tenants
-from aws_sources import REGION
-from botocore.auth import SigV4Auth
-from botocore.awsrequest import AWSRequest
-from botocore.credentials import Credentials
 from gateways import send
 from mocks import Mock, Response, json_response
+from signatures import verify_signature
 
+UNKNOWN_OPERATION = {"Output": {"__type": "com.amazon.coral.service#UnknownOperationException"}, "Version": "1.0"}
 USAGE = {"stand_in_prompt_tokens": 100, "stand_in_tokens": 20}
 
 
@@ -65,29 +60,7 @@ class Bedrock(Provider):
     signing_name = "bedrock"
 
     def authenticate(self, request):
-        headers = request.headers
-        pattern = r"AWS4-HMAC-SHA256 Credential=(\w+)/(\S+), ?SignedHeaders=(\S+), ?Signature=(\w+)"
-        key_id, scope, names, signature = re.fullmatch(pattern, headers["Authorization"]).groups()
-        credential = {credential.key_id: credential for credential in self.service.valid_credentials()}[key_id]
-        assert headers.get_all("X-Amz-Security-Token", [None]) == [credential.token]
-        [date] = headers.get_all("X-Amz-Date")
-        assert abs(calendar.timegm(time.strptime(date, "%Y%m%dT%H%M%SZ")) - time.time()) < 300
-        assert scope == f"{date[:8]}/{REGION}/{self.signing_name}/aws4_request"
-        signed = names.split(";")
-        assert {"host", *(name for name in map(str.lower, headers) if name.startswith("x-amz-"))} <= set(signed)
-        # botocore believes this header.
-        assert headers["X-Amz-Content-SHA256"] in [None, hashlib.sha256(request.body).hexdigest()]
-
-        params = parse_qsl(request.query, keep_blank_values=True)
-        copy = AWSRequest(request.method, self.url + request.path, data=request.body, params=params)
-        for name in signed:
-            for value in headers.get_all(name):
-                copy.headers.add_header(name, value)
-        copy.context["timestamp"] = date
-        signer = SigV4Auth(Credentials(key_id, credential.secret_key), self.signing_name, REGION)
-        canonical = signer.canonical_request(copy)
-        assert signature == signer.signature(signer.string_to_sign(copy, canonical), copy), f"signed: {names}\n{canonical}"
-        return credential
+        return verify_signature(request, self.url, self.signing_name, self.service.valid_credentials())
 
 
 class Vertex(Provider):

@@ -4,12 +4,13 @@ from urllib.parse import parse_qsl, unquote
 
 import anthropic
 import pytest
-from aws_sources import REGION, AwsEnvironment
+from aws_sources import REGION, AwsEnvironment, AwsInstance
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from gateways import PROMPT, SPARE, VERSION, send
-from mocks import Response
+from mocks import Response, json_response
+from providers import UNKNOWN_OPERATION
 
 
 @pytest.fixture
@@ -102,3 +103,23 @@ def test_a_denied_model_keeps_no_other_request_from_bedrock(bedrock, gateway):
     bedrock.fault = None
     assert gateway.message().status == 200
     assert len(bedrock.requests) == 9
+
+
+def test_an_unknown_operation_is_no_answer_and_costs_nothing(bedrock, gateway):
+    bedrock.fault = lambda _: json_response(UNKNOWN_OPERATION)
+    gateway.start(bedrock.upstream() | {"dialect": "both"})
+    assert gateway.ask("/v1/messages/count_tokens", {"model": "claude-haiku-4-5", **PROMPT}, VERSION).status == 404
+    assert gateway.ask("/v1/models/claude-haiku-4-5").status == 404
+    assert [gateway.message().status, gateway.message(stream=True).status] == [502, 502]
+    assert gateway.ask("/v1/embeddings", {"model": "titan", "input": "Hello"}).status == 502
+    assert gateway.booked_micros() == 0
+    assert "check its URL" in gateway.test_upstream("cloud")
+
+
+def test_a_failure_of_the_model_goes_to_the_next_upstream(bedrock, cloud, gateway):
+    _, spare = cloud(AwsInstance)
+    bedrock.fault = lambda _: json_response({"message": "the model has failed", "originalStatusCode": 500}, 424)
+    gateway.start(bedrock.upstream(), spare.upstream(name="spare"))
+    assert gateway.message().status == 200
+    assert len(bedrock.requests) == 1
+    assert gateway.booked_micros() == 200

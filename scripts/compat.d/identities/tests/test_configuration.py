@@ -1,10 +1,11 @@
 """What `gateway --check` says about identities."""
 
+import botocore.session
 import pytest
 from aws_sources import ROLE, AwsContainer, AwsEnvironment, AwsInstance, AwsWebIdentity
-from azure_sources import AzureAppService, AzureInstance, AzureWorkload
+from azure_sources import AzureAppService, AzureInstance, AzureSecret, AzureWorkload
 from google_sources import GoogleExternalAccount, GoogleMetadata, GoogleServiceAccount
-from mocks import SECOND_ADDRESS, Mock
+from mocks import SECOND_ADDRESS, Mock, new_secret
 
 SERVICES = [AwsWebIdentity, AwsContainer, AwsInstance, GoogleMetadata, GoogleServiceAccount, AzureWorkload, AzureInstance, AzureAppService]
 
@@ -44,6 +45,12 @@ def test_check_prints_the_endpoint_and_calls_nothing(cloud, gateway, kind, origi
         (AwsWebIdentity, "role_arn", None),
         (AwsWebIdentity, "token_file", None),
         (AwsInstance, "role_arn", ROLE),
+        (AwsInstance, "assume_role_arn", "models"),
+        (AwsInstance, "external_id", "without-a-role"),
+        (AzureSecret, "assume_role_arn", ROLE),
+        (AzureSecret, "client_secret", new_secret("pasted")),
+        (AzureSecret, "client_secret_env", new_secret("pasted")),
+        (AzureSecret, "client_secret_file", new_secret("pasted")),
         (AwsContainer, "scope", "a"),
         (AwsEnvironment, "region", None),
         (GoogleMetadata, "service", "bedrock"),
@@ -82,3 +89,11 @@ def test_a_public_token_service_needs_https_beyond_loopback(cloud, gateway, serv
     service, provider = cloud(kind)
     identity = service.identity() | {"endpoint": serve(Mock(SECOND_ADDRESS)).url}
     assert_refused(gateway, provider.upstream(identity=identity), "https")
+
+
+def test_each_partition_of_aws_has_the_token_service_that_botocore_knows(cloud, gateway):
+    service, provider = cloud(AwsWebIdentity)
+    for partition in botocore.session.Session().get_data("partitions")["partitions"]:
+        region = next(name for name in partition["regions"] if name[-1].isdigit())
+        _, output = gateway.check(provider.upstream(identity=service.identity() | {"endpoint": None, "region": region}))
+        assert f"https://sts.{region}.{partition['outputs']['dnsSuffix']}" in output.split()

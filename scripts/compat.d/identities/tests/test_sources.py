@@ -1,13 +1,15 @@
 """The gateway and the official SDK get a credential from the same mock of each source."""
 
 import pytest
+import tenants
 from aws_sources import AwsContainer, AwsEnvironment, AwsInstance, AwsWebIdentity
-from azure_sources import AzureAppService, AzureInstance, AzureWorkload
+from azure_sources import AzureAppService, AzureInstance, AzureSecret, AzureWorkload
 from google_sources import GoogleExternalAccount, GoogleImpersonation, GoogleMetadata, GoogleServiceAccount
 from mocks import SECOND_ADDRESS, Mock, Response, json_response, new_secret
 
 METADATA_SERVICES = [AwsContainer, AwsInstance, GoogleMetadata, AzureInstance, AzureAppService]
-SERVICES = [*METADATA_SERVICES, AwsWebIdentity, GoogleServiceAccount, GoogleExternalAccount, GoogleImpersonation, AzureWorkload]
+PUBLIC_SERVICES = [AwsWebIdentity, GoogleServiceAccount, GoogleExternalAccount, GoogleImpersonation, AzureWorkload, AzureSecret]
+SERVICES = [*METADATA_SERVICES, *PUBLIC_SERVICES]
 
 
 @pytest.mark.parametrize("kind", [*SERVICES, AwsEnvironment])
@@ -138,3 +140,12 @@ def test_a_malformed_response_is_not_quoted(cloud, gateway, kind):
     gateway.start(provider.upstream())
     assert gateway.message().status >= 500
     assert gateway.failures() >= 1
+
+
+def test_a_client_secret_is_read_again_as_powershell_has_saved_it(cloud, gateway):
+    service, provider = cloud(AzureSecret)
+    service.token_file.write_text(new_secret("ended"))
+    gateway.start(provider.upstream(identity=service.identity() | {"client_secret_file": str(service.token_file)}))
+    tenants.until("the refusal is logged", lambda: "AADSTS7000215" in gateway.log())
+    service.token_file.write_text(f'"{service.subject_token}"\r\n', encoding="utf-16")
+    tenants.until("the new secret works", lambda: gateway.message().status == 200)

@@ -108,3 +108,10 @@ def test_a_caller_can_neither_choose_a_tier_nor_hide_the_usage(vertex, gateway):
     assert "priority" not in str(vertex.requests[0].headers)
     for query in ["fields=content", "beta=true&%24userProject=other"]:
         assert gateway.ask(f"/v1/messages?{query}", {"model": MODEL, **PROMPT}, VERSION).status == 400
+
+
+def test_large_values_arrive_unchanged(vertex, gateway):
+    gateway.start(vertex.upstream())
+    large = {"system": "wörd " * 300_000, "messages": [{"role": "user", "content": '"a", ' * 2000}]}
+    assert gateway.message(**large).status == 200
+    assert vertex.requests[0].json() == PROMPT | large | {"anthropic_version": "vertex-2023-10-16"}

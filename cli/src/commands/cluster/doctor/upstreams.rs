@@ -23,7 +23,7 @@ const OF_IDENTITIES: &str = "Its log says why (docs/operate/alerts.md#holdfastga
 
 const OF_FAILURES: &str = "Its log and the console's Models page say why. Check the upstream and its `url`.";
 
-const OF_KEYS: &str = "Check the upstream's `api_key_env`, `api_key_file` or `identity`, and its account. The finding ends when a request succeeds.";
+const OF_KEYS: &str = "Check the upstream's `api_key_env`, `api_key_file` or `identity`, its own headers, and its account. The finding ends when a request succeeds.";
 
 /// The balances of the global level that admit nothing now.
 #[derive(Default)]

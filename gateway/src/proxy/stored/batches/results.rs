@@ -14,10 +14,10 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::config;
+use crate::large_work::run_blocking_if_large;
 use crate::llm::{
     BATCH_TIER, BatchState, Media, MediaAnswer, Pricing, Usage, answer_in_result, read_named_answer,
 };
-use crate::proxy::services::readers;
 use crate::proxy::usage::batch_hold::BatchHold;
 use crate::proxy::usage::tally::UsageTally;
 
@@ -64,7 +64,7 @@ impl BatchUsage {
                     line.extend_from_slice(piece);
                 }
                 if piece.ends_with(b"\n") {
-                    readers::run_blocking_if_large(line.len(), || {
+                    run_blocking_if_large(line.len(), || {
                         usage.add_line(&std::mem::take(&mut line), tally, hold)
                     });
                 }

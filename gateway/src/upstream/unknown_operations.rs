@@ -1,0 +1,34 @@
+//! Bedrock may answer a path that it does not have with status 200 and an error in the body. For lists of models and token
+//! counts, which many providers lack, that is an ordinary 404.
+
+use axum::http::{Response, StatusCode};
+use holdfast_https::PooledBody;
+use serde_json::Value;
+
+use super::MODELS_PATH;
+
+/// The error is shorter than this.
+const ERROR_BYTES_MAX: usize = 256;
+
+pub(super) fn is_optional_path(path: &str) -> bool {
+    path.starts_with(MODELS_PATH) || path.ends_with("/count_tokens") || path.ends_with("/input_tokens")
+}
+
+pub(super) async fn correct_status(mut response: Response<PooledBody>) -> Response<PooledBody> {
+    if response.status() != StatusCode::OK {
+        return response;
+    }
+    let mut beginning = Vec::new();
+    while let Some(bytes) = response.body_mut().peek().await {
+        if beginning.len() + bytes.len() > ERROR_BYTES_MAX {
+            return response;
+        }
+        beginning.extend_from_slice(&bytes);
+    }
+    let document: Value = serde_json::from_slice(&beginning).unwrap_or_default();
+    let kind = document["Output"]["__type"].as_str().or(document["__type"].as_str());
+    if kind.is_some_and(|kind| kind.ends_with("UnknownOperationException")) {
+        *response.status_mut() = StatusCode::NOT_FOUND;
+    }
+    response
+}

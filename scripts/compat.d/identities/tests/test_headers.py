@@ -1,0 +1,72 @@
+"""An upstream's own headers, and those of callers that pass."""
+
+import pytest
+import tenants
+from aws_sources import AwsEnvironment
+from mocks import json_response, new_secret
+
+PROJECT = "X-Amzn-Bedrock-ProjectIdentifier"
+
+
+@pytest.fixture
+def bedrock(cloud):
+    return cloud(AwsEnvironment)[1]
+
+
+def test_only_harmless_and_named_headers_of_the_clouds_pass(bedrock, gateway):
+    harmless = ["X-Amzn-Bedrock-GuardrailIdentifier", "X-Amzn-Trace-Id", "X-Ms-Client-Request-Id", "X-Goog-Api-Client"]
+    named = ["X-Amz-Source-Arn", "X-Goog-User-Project"]
+    others = [PROJECT, "X-Amzn-New", "X-Goog-Request-Params", "X-Vertex-New", "X-Ms-New"]
+    gateway.start(bedrock.upstream(pass_headers=named))
+    assert gateway.message(dict.fromkeys(harmless + named + others, "mine")).status == 200
+    arrived = [name for name, value in bedrock.requests[0].headers.items() if value == "mine"]
+    assert sorted(arrived) == sorted(map(str.lower, harmless + named))
+    for odd in ["", "a \t b", "é", '{"a":  "b"}']:
+        assert gateway.message(dict.fromkeys(harmless + named, odd)).status == 200, odd
+
+
+def test_own_headers_replace_the_callers_and_stay_with_their_upstream(bedrock, gateway, serve):
+    spare = serve(type(bedrock)(bedrock.service))
+    secret = gateway.variables["SUBSCRIPTION"] = new_secret("subscription")
+    own = {"headers": {PROJECT: "platform", "X-Team": "platform"}, "headers_env": {"X-Subscription": "SUBSCRIPTION"}}
+    gateway.start(bedrock.upstream(**own), spare.upstream(name="spare"))
+    names = [PROJECT, "x-team", "x-subscription"]
+    assert gateway.message(dict.fromkeys(names, "mine") | {"Connection": "x-team"}).status == 200
+    assert [bedrock.requests[0].headers.get_all(name) for name in names] == [["platform"], ["platform"], [secret]]
+    bedrock.fault = lambda _: json_response({"error": {"message": f"{secret} has failed"}}, 500)
+    assert gateway.message().status == 200
+    assert not any(name in spare.requests[0].headers for name in names)
+
+
+def test_a_file_is_followed_and_its_secrets_stay_hidden(bedrock, gateway):
+    file = gateway.folder / "proxy.token"
+    secrets = [new_secret("first"), new_secret("second")]
+    file.write_text(f"Bearer {secrets[0]}\n")
+    gateway.start(bedrock.upstream(headers_file={"X-Proxy": str(file)}))
+    file.write_text(f"Bearer {secrets[1]}\r\n", encoding="utf-8-sig")
+    tenants.until("the new value is sent", lambda: gateway.message() and bedrock.requests[-1].headers["X-Proxy"] == f"Bearer {secrets[1]}")
+    bedrock.fault = lambda _: json_response({"error": {"message": " or ".join(secrets)}}, 400)
+    assert "… or …" in gateway.message().text
+    bedrock.fault = None
+    gateway.reload(bedrock.upstream(headers={"X-Proxy": "none"}))
+    gateway.message()
+    assert bedrock.requests[-1].headers["X-Proxy"] == "none"
+
+
+def test_wrong_settings_are_named_without_their_values(bedrock, gateway):
+    gateway.variables["EMPTY"] = ""
+    for settings, words in [
+        ({"headers": {"X-Team:": "a"}}, "without a colon"),
+        ({"headers": {"X-Team": "a\r\nHost: b"}}, "one line"),
+        ({"headers": {"Host": "a"}}, "handles itself"),
+        ({"headers": {"Ocp-Apim-Subscription-Key": new_secret("pasted")}}, "move it to headers_env"),
+        ({"headers": {"X-Team": "a"}, "headers_env": {"x-team": "IDS_SECRET"}}, "same header as headers.X-Team"),
+        ({"headers_env": {"Authorization": "IDS_SECRET"}}, "API key or identity"),
+        ({"headers_env": {"X-Team": "UNSET"}}, "UNSET is not set"),
+        ({"headers_env": {"X-Team": "EMPTY"}}, "not empty"),
+        ({"pass_headers": ["X-Goog-Api-Key"]}, "never pass"),
+        ({"pass_headers": ["X-Amz-Date"]}, "handles itself"),
+        ({"pass_headers": ["X-Ms-*"]}, "whole name"),
+    ]:
+        status, output = gateway.check(bedrock.upstream(**settings))
+        assert status != 0 and words in output, output
