@@ -120,6 +120,7 @@ test("a tenant's figures agree with their percentage", async () => {
   await admin.open("subject?tenant=batch", "batch");
   await admin.sees(/20%\s*2 of 10 slots/, region("Limits"));
   await admin.sees(/of \$100, and \$[\d.]+ held/, region("Limits"));
+  await admin.sees("No request of this tenant in line", rates());
   await inspect(admin, "tenant");
 });
 
@@ -128,7 +129,7 @@ test("a tenant sees only its own part of the line", async () => {
   await member.knocks();
   await member.signsInWith(keys[SUPPORT]);
   await member.arrives("Mine");
-  await member.sees("2 requests in line", rates(member));
+  await member.sees("2 requests of yours in line", rates(member));
   assert.doesNotMatch(await rates(member).innerText(), /batch|web|%|of 2 slots/);
   await inspect(member, "mine");
   await member.leaves();
@@ -139,6 +140,7 @@ test("Check now finds the quota and its line, although the caller's latest model
   await admin.press("Check now for web");
   await admin.sees("It would wait for the quota gpu-slots of the upstream gpus.");
   await admin.sees("3 requests in line");
+  await admin.sees("It can wait for at most 10 min.");
   await inspect(admin, "check");
 });
 
@@ -148,13 +150,13 @@ test("an update reads only new activity and rates, and keeps focus, scroll posit
   admin.page.on("request", (request) => calls.push(new URL(request.url())));
   await region("Traffic by minute").getByText("Show as a table").click();
   await admin.find("row", "Total 2 1 1").waitFor();
-  const link = admin.find("link", "web", admin.find("table", "Tenants of gpu-slots"));
+  const link = admin.find("link", SUPPORT, admin.find("table", "Tenants of gpu-slots"));
   await link.focus();
   const scrolled = await admin.page.evaluate(() => scrollY);
   assert.ok(scrolled > 0);
 
   // These move the focused row to the top of its table.
-  chats.push(...["web", "web", "web"].map((tenant) => send(tenant)));
+  chats.push(...[SUPPORT, SUPPORT, SUPPORT].map((tenant) => send(tenant)));
   assert.equal(await send("web", { model: "small" }), 200);
   await updatesTo("6 requests in line", rates());
   await updatesTo("4 requests · 1 error · 1 refusal");

@@ -81,6 +81,7 @@ test("an import's preview has every warning", async () => {
   assert.deepEqual(problems, []);
   assert.ok(warnings.length >= NEW_TENANTS.length, warnings.join("\n"));
   for (const warning of warnings) await olga.sees(warning, olga.find("list", "Warnings"));
+  assert.equal(await olga.find("dialog", "Keys from a file").evaluate((dialog) => dialog.scrollTop), 0);
   await checkTables("import");
   await olga.press("Create 8 keys");
   const secret = (await download("Download the secrets"))[1].at(-1);

@@ -119,7 +119,8 @@ function preview({ keys, skipped, warnings }) {
     { title: "Ends", kind: "minor", cell: ({ key }) => (key.expires_at ? time(key.expires_at) : soft("never")) },
   ]);
   const content = [
-    h("p", {}, "Every row is valid.", Number(skipped) > 0 && ` Skipped: ${counted(skipped, "existing key")}.`),
+    // With the focus on the table, the dialog would open below its warnings.
+    h("p", { tabindex: -1, autofocus: true }, "Every row is valid.", Number(skipped) > 0 && ` Skipped: ${counted(skipped, "existing key")}.`),
     warningNote(warnings),
     rows,
     keys.length > PREVIEW_ROWS_MAX && h("small", {}, `The first ${PREVIEW_ROWS_MAX} of ${count(keys.length)}.`),

@@ -10,7 +10,7 @@ import { loaded } from "../parts/loading.js";
 import { unroundedFigure } from "../parts/money.js";
 import { facts, table } from "../parts/table.js";
 import { capital, legible, name, sentence, whoLink, whoText } from "../text/names.js";
-import { duration, time } from "../text/times.js";
+import { MINUTE_MS, duration, time } from "../text/times.js";
 import { figure, inMoney, leftText, unitName, unitTitle } from "../text/units.js";
 import { setPriceButton } from "./prices.js";
 import { waitingText } from "./rates.js";
@@ -116,11 +116,12 @@ const amountCell = (amount, unit, format) => (unit === "micros" && amount !== nu
 function stopNote(stop, hasFallback, ...more) {
   const limit = stop.upstream ? [`the quota ${stop.limit} of the upstream `, name(stop.upstream)] : `the limit ${stop.limit}`;
   const waitMs = Number(stop.wait_max_ms);
+  const waitText = waitMs % MINUTE_MS === 0 ? `${waitMs / MINUTE_MS} min` : duration(waitMs);
   return callout(
     waitMs > 0 || hasFallback ? "warn" : "bad",
     h("b", {}, waitMs > 0 ? "It would wait for " : "It would be refused by ", limit, "."),
     Number(stop.waiting) > 0 && h("span", {}, `${waitingText(stop)}.`),
-    waitMs > 0 && h("span", {}, `It can wait for at most ${duration(waitMs)}.`, !hasFallback && " A request that does not wait is refused."),
+    waitMs > 0 && h("span", {}, `It can wait for at most ${waitText}.`, !hasFallback && " A request that does not wait is refused."),
     hasFallback && h("span", {}, "A fallback may answer it instead."),
     more,
   );

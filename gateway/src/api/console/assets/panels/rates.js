@@ -34,9 +34,15 @@ export const balanceKey = (subject) => JSON.stringify([subject.limit, partsOf(su
 /** @param {SharedRate} rate */
 export const isTight = ({ waiting, balance }) => Number(waiting) > 0 || (balance?.ratio ?? 0) >= NEAR;
 
-/** @param {Pick<SharedRate, "waiting" | "longest_wait_ms">} line */
-export const waitingText = ({ waiting, longest_wait_ms }) =>
-  `${counted(waiting, "request")} in line, the oldest for ${duration(Number(longest_wait_ms))}`;
+/**
+ * @param {Pick<SharedRate, "waiting" | "longest_wait_ms">} line
+ * @param {string} [whose] Such as `of this tenant`, if the requests of others are not counted.
+ */
+export function waitingText({ waiting, longest_wait_ms }, whose) {
+  const where = whose ? `${whose} in line` : "in line";
+  if (Number(waiting) === 0) return `No request ${where}`;
+  return `${counted(waiting, "request")} ${where}, the oldest for ${duration(Number(longest_wait_ms))}`;
+}
 
 /** @param {Who} who */
 const subjectLink = (who) => h("a", { href: addressOf("subject", queryOf(who)) }, name(whoText(who)));
@@ -52,8 +58,9 @@ function ownerOf({ subject, is_quota }) {
 /**
  * @param {SharedRate} rate
  * @param {import("../parts/dom.js").Child} [below]
+ * @param {string} [whose] As for `waitingText`.
  */
-export function rateBar(rate, below) {
+export function rateBar(rate, below, whose) {
   const { subject, balance } = rate;
   const hasLine = Number(rate.waiting) > 0;
   const tone = hasLine ? "bad" : isTight(rate) ? "warn" : "";
@@ -62,8 +69,8 @@ export function rateBar(rate, below) {
   const level = balance
     ? [meter(tone, { used: balance.ratio }), h("span", {}, usedOf({ ...balance, subject, forecast: null }))]
     : soft("Others use it too. You see only your own part.");
-  const noLine = Number(rate.wait_max_ms) > 0 ? "No request in line" : "Requests cannot wait for it";
-  const line = hasLine ? h("b", { class: "toned bad" }, waitingText(rate)) : soft(noLine);
+  const text = hasLine || Number(rate.wait_max_ms) > 0 ? waitingText(rate, whose) : "Requests cannot wait for it";
+  const line = hasLine ? h("b", { class: "toned bad" }, text) : soft(text);
   return h("li", { class: "limit", "data-key": balanceKey(subject) }, h("div", { class: "top" }, title, share), level, h("p", {}, line), below);
 }
 
@@ -87,8 +94,9 @@ function tenantTable({ subject, tenants, balance }, most) {
 /**
  * Appears with the first rate or line. Then it stays, so that the page does not jump whenever a line ends.
  * @param {Feed<Rates>} feed
+ * @param {string} [whose] As for `waitingText`.
  */
-export function ratesCard(feed) {
+export function ratesCard(feed, whose) {
   const title = me.has_models ? "Rates, quotas and lines" : "Rates and lines";
   const content = stack();
   let isExpanded = false;
@@ -110,10 +118,12 @@ export function ratesCard(feed) {
     const { rates, window_ms } = answer;
     if (rates.length > 0) element.hidden = false;
     more.hidden = !isExpanded && rates.length <= RATES_MAX && rates.every(({ tenants }) => tenants.length <= TENANTS_MAX);
-    const bars = rates.slice(0, isExpanded ? Infinity : RATES_MAX).map((rate) => rateBar(rate, tenantTable(rate, isExpanded ? Infinity : TENANTS_MAX)));
+    const shown = isExpanded ? rates : rates.slice(0, RATES_MAX);
+    const bars = shown.map((rate) => rateBar(rate, tenantTable(rate, isExpanded ? Infinity : TENANTS_MAX), whose));
     const hasTable = rates.some(({ subject, tenants }) => !subject.tenant && tenants.length > 0);
     const note = hasTable && h("small", {}, `“Ended” counts the last ${counted(Math.ceil(Number(window_ms) / 1000), "second")}.`);
-    patch(content, bars.length > 0 ? [h("ul", { class: "limits rates" }, bars), note] : soft("No request in line"));
+    const none = soft(waitingText({ waiting: 0, longest_wait_ms: 0 }, whose));
+    patch(content, bars.length > 0 ? [h("ul", { class: "limits rates" }, bars), note] : none);
   }
 
   return [feed.watch(title, show), element];

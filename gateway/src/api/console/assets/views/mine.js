@@ -3,7 +3,7 @@
 import { createOwnKey } from "../actions/keys.js";
 import { addressOf } from "../app/address.js";
 import { readPeople } from "../app/people.js";
-import { may, me } from "../app/session.js";
+import { may, me, oversees } from "../app/session.js";
 import { filtersFor, labelColumns } from "../panels/filters.js";
 import { firstSteps } from "../panels/first-steps.js";
 import { freezeNotes } from "../panels/freezes.js";
@@ -103,7 +103,7 @@ export function mine(parameters) {
     me.freezes.length > 0 && load(stack(), () => freezeNotes(me.freezes)),
     load(h("div", { class: "late" }), firstSteps),
     card("What I have left", limits),
-    ratesCard(ratesFeed(me.tenant)),
+    ratesCard(ratesFeed(me.tenant), oversees(me.tenant) ? "of your tenant" : "of yours"),
     spend,
     columns(keysCard(), card("Settings to paste", clientSettings())),
   ];

@@ -63,6 +63,7 @@ function testUpstream(upstream) {
     // The result changes the upstream's health.
     refresh();
     if (problem) return callout("bad", sentence(problem));
+    if (models.length === 0) return callout("good", h("b", {}, "It answers."), h("span", {}, "It lists no models."));
     const some = joined([...models.slice(0, LISTED_MAX).map(name), models.length > LISTED_MAX && "…"], ", ");
     return callout("good", h("b", {}, `It answers, and lists ${counted(models.length, "model")}.`), h("span", {}, some));
   });

@@ -124,9 +124,14 @@ function tookCell(row) {
 function rowTable(rows) {
   /** @param {Row} row */
   const when = (row) => (row.id ? h("a", { href: addressOf("request", { id: row.id }) }, time(row.at, "second")) : time(row.at, "second"));
+  /** @param {Row} row */
+  const who = (row) => [
+    row.tenant && whoInTenant({ tenant: row.tenant, user: row.user }),
+    splitTime(row)?.parts.map((part) => h("small", { class: "phone" }, part)),
+  ];
   return table("Requests", rows, [
-    { title: "Time", kind: "when", cell: (row) => [when(row), h("small", { class: "phone" }, tookCell(row))] },
-    { title: "Who", kind: "quiet", cell: (row) => row.tenant && whoInTenant({ tenant: row.tenant, user: row.user }) },
+    { title: "Time", kind: "when", cell: (row) => [when(row), h("small", { class: "phone" }, splitTime(row)?.total)] },
+    { title: "Who", kind: "quiet", cell: who },
     { title: "Key", kind: "minor", cell: (row) => soft(name(row.key)) },
     me.has_models
       ? { title: "Model", kind: "minor", cell: (row) => (row.model ? models(row) : name(row.text ?? row.limit)) }

@@ -181,7 +181,7 @@ export function subject(parameters) {
     heading(kind ? name(text) : "All tenants", [about, isTenant && tierOf(tenant), isTenant && oversees(tenant) && groupsOf(tenant)], check, stop, rangePicker(range)),
     tenant && load(h("div", { class: "late stack" }), blocks),
     limitsCard(who, key),
-    !user && !hasLabels && ratesCard(ratesFeed(tenant)),
+    !user && !hasLabels && ratesCard(ratesFeed(tenant), tenant && (oversees(tenant) ? "of this tenant" : "of yours")),
     tenant &&
       !oversees(tenant) &&
       !user &&
