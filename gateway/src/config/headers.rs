@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use axum::http::header::{self, HeaderName, HeaderValue};
 
 use super::{ApiKey, Source, Upstream, is_azure_url};
+use crate::llm::Api;
 
 /// The headers of one connection (RFC 9110, 7.6.1), and those that the gateway writes for each message.
 pub(crate) const TRANSPORT_HEADERS: [HeaderName; 11] = [
@@ -82,13 +83,14 @@ impl Upstream {
     /// Whether the identity or the API key is sent in this header.
     fn has_credential_in(&self, name: &HeaderName) -> bool {
         let is_azure = self.url.parse().is_ok_and(|url| is_azure_url(&url));
-        let key_header = match self.main_api().key_header {
+        let find_key_header = |api: &Api| match api.key_header {
             Some(of_api) if self.hosted.is_none() => of_api,
             None if is_azure => "api-key",
             _ => "authorization",
         };
         (self.identity.is_some() && name == header::AUTHORIZATION)
-            || (self.api_key_source().is_some() && name == key_header)
+            || (self.api_key_source().is_some()
+                && self.dialect.apis().iter().any(|api| name == find_key_header(api)))
     }
 
     /// Calls `say` with the key and the text of each problem.
@@ -111,7 +113,10 @@ impl Upstream {
         for (name, value) in &self.headers {
             let secret = names_secret(name)
                 .then(|| "has the name of a secret; move it to headers_env or headers_file".to_owned());
-            check(format!("headers.{name}"), name, secret.or(parse_header_value(value).err()));
+            let variable = value
+                .contains("${")
+                .then(|| "names a variable, which is not expanded; use headers_env".to_owned());
+            check(format!("headers.{name}"), name, secret.or(variable).or(parse_header_value(value).err()));
         }
         for (name, source) in self.header_sources() {
             let value = ApiKey::read(source).and_then(|secret| {

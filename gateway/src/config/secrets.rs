@@ -70,6 +70,16 @@ impl fmt::Display for Source<'_> {
                     f.write_str("the environment variable (write its name here, not the secret itself)")
                 }
             },
+            Source::File(path)
+                if path.is_relative()
+                    && path.extension().is_none()
+                    && matches!(
+                        cut_secrets(&path.to_string_lossy(), Suspects::RandomWords),
+                        Cow::Owned(_)
+                    ) =>
+            {
+                f.write_str("the file (write its path here, not the secret itself)")
+            }
             Source::File(path) => write!(f, "the file {}", path.display()),
         }
     }

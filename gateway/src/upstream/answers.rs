@@ -50,10 +50,11 @@ impl Upstream {
     /// Tests its URL and the gateway's credential, at no cost. Returns the models that it lists.
     pub(crate) async fn test(&self) -> Result<Vec<Value>, ListError> {
         let without_list = match self.list_own_models().await {
-            Err(error) if error.status == 404 && self.config.hosted.is_none() => error,
+            Err(error) if matches!(error.status, 403..=405) && self.config.hosted.is_none() => error,
             listed => return listed,
         };
-        // Bedrock and Vertex AI have no list. A provider refuses an empty chat as invalid only at the right path.
+        // Bedrock and Vertex AI have no list, and a credential may be only for chats.
+        // A provider refuses an empty chat as invalid only at the right path.
         let api = self.config.main_api();
         let empty_chat = Bytes::from_static(b"{}");
         match self.fetch(&make_post(api.chat_path), empty_chat, &TenantId::platform(), api).await {
@@ -82,24 +83,44 @@ impl Upstream {
         }
         let (mut head, ()) = Request::new(()).into_parts();
         head.uri = Uri::from_static(api.all_models.unwrap_or(MODELS_PATH));
-        self.models(&head, &TenantId::platform(), api).await
+        self.fetch_models(&head, &TenantId::platform(), api).await
     }
 
-    /// The models that it lists for a tenant.
+    /// The models that it offers to a tenant. If it has no list, they come from its configuration.
     pub(crate) async fn models(
         &self,
         head: &Parts,
         tenant: &TenantId,
         api: &Api,
     ) -> Result<Vec<Value>, ListError> {
+        match self.fetch_models(head, tenant, api).await {
+            Err(ListError { status: 404, .. }) if !self.config.models.is_empty() => {
+                Ok(self.describe_whole_names(api))
+            }
+            listed => listed,
+        }
+    }
+
+    fn describe_whole_names(&self, api: &Api) -> Vec<Value> {
+        let describe = |name: &String| {
+            let mut model = (api.unlisted_model)();
+            model["id"] = name.as_str().into();
+            if let Some(shown) = model.get_mut("display_name") {
+                *shown = name.as_str().into();
+            }
+            model
+        };
+        self.list_whole_names().map(describe).collect()
+    }
+
+    async fn fetch_models(
+        &self,
+        head: &Parts,
+        tenant: &TenantId,
+        api: &Api,
+    ) -> Result<Vec<Value>, ListError> {
         if self.config.hosted.is_some() {
-            let describe = |name: &String| {
-                let mut model = (api.unlisted_model)();
-                model["id"] = name.as_str().into();
-                model["display_name"] = name.as_str().into();
-                model
-            };
-            return Ok(self.list_whole_names().map(describe).collect());
+            return Ok(self.describe_whole_names(api));
         }
         let body = self.fetch(head, Bytes::new(), tenant, api).await?;
         models_in(&body).ok_or_else(|| ListError {

@@ -10,8 +10,14 @@ use percent_encoding::percent_decode_str;
 use crate::config::{TRANSPORT_HEADERS, names_secret};
 use crate::llm::APIS;
 
-/// The caller's credential is for the gateway only.
-const CREDENTIAL_HEADERS: [HeaderName; 3] = [header::AUTHORIZATION, header::COOKIE, header::SET_COOKIE];
+/// The caller's credential is for the gateway only, and the gateway's is for the upstream only.
+const CREDENTIAL_HEADERS: [HeaderName; 5] = [
+    header::AUTHORIZATION,
+    header::COOKIE,
+    header::SET_COOKIE,
+    HeaderName::from_static("api-key"),
+    HeaderName::from_static("x-api-key"),
+];
 
 /// Prefixes of headers that concern only caller and gateway, or only gateway and provider. Each API adds its own.
 const PRIVATE_PREFIXES: [&str; 10] = [
@@ -95,6 +101,12 @@ fn filter_forwarded(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &
     })
 }
 
+/// Some servers read `_` in the name of a header as `-`.
+pub(super) fn with_hyphens(name: &HeaderName) -> Cow<'_, str> {
+    let name = name.as_str();
+    if name.contains('_') { name.replace('_', "-").into() } else { name.into() }
+}
+
 fn is_private(name: &str) -> bool {
     let has_one_of = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
     has_one_of(&PRIVATE_PREFIXES) || APIS.iter().any(|api| has_one_of(api.private_headers))
@@ -127,7 +139,7 @@ pub(crate) fn names_model(name: &str) -> bool {
 /// `allowed`: the operator's exceptions.
 pub(crate) fn for_upstream(headers: &HeaderMap, allowed: &[String]) -> HeaderMap {
     let public = filter_forwarded(headers).filter(|(name, _)| {
-        let name = name.as_str();
+        let name = &with_hyphens(name);
         !(names_secret(name) || names_person(name) || may_choose_account(name) || names_model(name))
     });
     let mut passed: HeaderMap = public.map(|(name, value)| (name.clone(), value.clone())).collect();

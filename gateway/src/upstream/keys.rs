@@ -7,8 +7,10 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use holdfast_proto::ledger::ids::TenantId;
 use parking_lot::RwLock;
 
+use super::headers::with_hyphens;
 use super::{Upstream, Upstreams};
 use crate::config::{self, ApiKey, Source, parse_header_name, parse_header_value};
+use crate::limits::SECRET_KEY_BYTES_MIN;
 
 /// The gateway's own key at an upstream, the keys of single tenants, and the upstream's own headers.
 pub(super) struct Keys {
@@ -80,12 +82,23 @@ impl Keys {
 
     /// Sets the upstream's own headers, in place of the caller's.
     pub(super) fn add_headers(&self, headers: &mut HeaderMap) {
-        for (name, value) in &self.plain_headers {
-            headers.insert(name, value.clone());
+        let secrets = self.secret_headers.iter().map(|(name, secret)| (name.clone(), secret.current().plain));
+        for (name, value) in self.plain_headers.iter().cloned().chain(secrets) {
+            remove_headers(headers, |other, _| with_hyphens(other) == with_hyphens(&name));
+            headers.insert(name, value);
         }
-        for (name, secret) in &self.secret_headers {
-            headers.insert(name, secret.current().plain);
-        }
+    }
+
+    pub(super) fn has_secret_headers(&self) -> bool {
+        !self.secret_headers.is_empty()
+    }
+
+    /// The own header that serves as the upstream's API key. A tenant's key takes its place, so that the tenant's account pays.
+    pub(super) fn find_subscription_header(&self) -> Option<&HeaderName> {
+        let mut names = self.secret_headers.iter().map(|(name, _)| name);
+        names.find(|name| {
+            self.shared.is_none() && matches!(name.as_str(), "ocp-apim-subscription-key" | "api-key")
+        })
     }
 
     /// The key for a request of this tenant.
@@ -106,7 +119,34 @@ impl Keys {
     }
 }
 
+fn remove_headers(headers: &mut HeaderMap, is_removed: impl Fn(&HeaderName, &HeaderValue) -> bool) {
+    let removed = headers.iter().filter(|(name, value)| is_removed(name, value));
+    for name in Vec::from_iter(removed.map(|(name, _)| name.clone())) {
+        headers.remove(name);
+    }
+}
+
+/// A secret as it is, and as the JSON writers of PHP, .NET and Java escape it.
+fn list_spellings(secret: &str) -> [String; 4] {
+    [
+        secret.to_owned(),
+        secret.replace('/', r"\/"),
+        secret.replace('+', r"\u002B"),
+        secret.replace('=', r"\u003d"),
+    ]
+}
+
 impl Upstream {
+    /// Removes the headers of a response that repeat a secret.
+    pub(super) fn remove_secret_headers(&self, headers: &mut HeaderMap) {
+        let secrets = self.list_secrets(SECRET_KEY_BYTES_MIN);
+        remove_headers(headers, |name, value| {
+            let text = String::from_utf8_lossy(value.as_bytes());
+            self.keys.secret_headers.iter().any(|(own, _)| own == name)
+                || secrets.iter().any(|secret| text.contains(secret))
+        });
+    }
+
     /// Whether requests of this tenant have an API key of their own here.
     pub(crate) fn has_key_of(&self, tenant: &TenantId) -> bool {
         self.keys.by_tenant.contains_key(tenant)
@@ -115,18 +155,23 @@ impl Upstream {
     /// Removes the API keys from a text of the upstream, because some providers repeat them in their errors. Keys that
     /// are shorter than `bytes_min` stay in the text.
     pub(crate) fn without_key(&self, text: &str, bytes_min: usize) -> String {
+        let spellings = self.list_secrets(bytes_min).into_iter().flat_map(|secret| list_spellings(&secret));
+        spellings.fold(text.to_owned(), |text, secret| text.replace(&secret, "…"))
+    }
+
+    /// The longest come first, because one may be the beginning of another.
+    fn list_secrets(&self, bytes_min: usize) -> Vec<String> {
         let keys: Vec<ApiKey> =
             self.keys.all().flat_map(|key| [key.current(), key.0.read().previous.clone()]).collect();
-        let mut keys: Vec<&str> = keys.iter().filter_map(|key| key.plain.to_str().ok()).collect();
+        let mut keys: Vec<&str> =
+            keys.iter().filter_map(|key| std::str::from_utf8(key.plain.as_bytes()).ok()).collect();
         // A header's value may be `Bearer SECRET`, and an error may repeat only the secret.
         let without_scheme = Vec::from_iter(keys.iter().filter_map(|key| Some(key.split_once(' ')?.1)));
         keys.extend(without_scheme);
         let identity_secrets = self.identity().map(|identity| identity.list_secrets()).unwrap_or_default();
         keys.extend(identity_secrets.iter().map(String::as_str));
-        // Replace the longest keys first, because one key may be the beginning of another.
         keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
-        let hide = |text: String, key: &str| text.replace(key, "…");
-        keys.into_iter().filter(|key| key.len() >= bytes_min).fold(text.to_owned(), hide)
+        keys.into_iter().filter(|key| key.len() >= bytes_min).map(str::to_owned).collect()
     }
 }
 

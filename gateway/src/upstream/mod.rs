@@ -228,10 +228,14 @@ impl Upstream {
                 Either::Right(Box::pin(self.pool.send_pieces(request)).err_into())
             }
         };
-        if unknown_operations::is_optional_path(from.uri.path()) {
-            return Box::pin(async { Ok(unknown_operations::correct_status(sending.await?).await) }).await;
+        let mut response = sending.await?;
+        if self.keys.has_secret_headers() {
+            self.remove_secret_headers(response.headers_mut());
         }
-        sending.await
+        if unknown_operations::is_optional_path(from.uri.path()) {
+            return Ok(Box::pin(unknown_operations::correct_status(response)).await);
+        }
+        Ok(response)
     }
 
     /// Adds the headers that authenticate this platform to the upstream.
@@ -241,6 +245,10 @@ impl Upstream {
             headers.entry(name).or_insert(HeaderValue::from_static(version));
         }
         let Some(key) = self.keys.for_tenant(tenant) else { return };
+        if let Some(name) = self.keys.find_subscription_header() {
+            headers.insert(name, key.plain);
+            return;
+        }
         if self.config.hosted.is_some() {
             headers.insert(header::AUTHORIZATION, key.bearer);
             return;

@@ -11,7 +11,10 @@ const AWS_MARGIN: Duration = Duration::from_secs(10);
 
 /// A secret without what people copy with it: the quotes of a command that prints JSON, and spaces, also of zero width.
 pub fn trim_secret(text: &str) -> &str {
-    text.trim_matches(|char: char| char.is_whitespace() || matches!(char, '"' | '\u{200b}'))
+    let is_space = |char: char| char.is_whitespace() || char == '\u{200b}';
+    let unquoted = text.trim_matches(|char: char| is_space(char) || char == '"');
+    // In `user="a"`, the quotes are a part of the value.
+    if unquoted.contains('"') { text.trim_matches(is_space) } else { unquoted }
 }
 
 /// A token, or an access key of AWS. It has no `Debug`, so that it reaches no log.

@@ -125,7 +125,12 @@ impl AwsWorkload {
                 .header(CONTENT_LENGTH, 0);
             request = request.header("x-aws-ec2-metadata-token", fetch_text(opening, transport).await?);
         }
-        fetch_text(request, transport).await
+        let hint = if self.session_url.is_none() {
+            "; for IMDSv2, create the file with --enable-imdsv2"
+        } else {
+            ""
+        };
+        fetch_text(request, transport).await.map_err(|why| why + hint)
     }
 }
 

@@ -186,6 +186,9 @@ impl Recipe {
                 require("token_file", token_file, "AZURE_FEDERATED_TOKEN_FILE", environment)?;
                 fill_if_empty(scope, Some(AZURE_SCOPE.to_owned()));
             }
+            IdentitySource::AzureSecret if !scope.is_empty() && !scope.ends_with("/.default") => {
+                return Err(SettingError::new("scope", "must end in /.default"));
+            }
             IdentitySource::AzureSecret => {
                 require("tenant_id", tenant_id, "AZURE_TENANT_ID", environment)?;
                 require("client_id", client_id, "AZURE_CLIENT_ID", environment)?;

@@ -107,7 +107,8 @@ def test_a_denied_model_keeps_no_other_request_from_bedrock(bedrock, gateway):
 
 def test_an_unknown_operation_is_no_answer_and_costs_nothing(bedrock, gateway):
     bedrock.fault = lambda _: json_response(UNKNOWN_OPERATION)
-    gateway.start(bedrock.upstream() | {"dialect": "both"})
+    gateway.start(bedrock.upstream(models=["claude-*", "titan"]) | {"dialect": "both"})
+    assert '"id":"titan"' in gateway.ask("/v1/models").text
     assert gateway.ask("/v1/messages/count_tokens", {"model": "claude-haiku-4-5", **PROMPT}, VERSION).status == 404
     assert gateway.ask("/v1/models/claude-haiku-4-5").status == 404
     assert [gateway.message().status, gateway.message(stream=True).status] == [502, 502]

@@ -47,6 +47,7 @@ def test_check_prints_the_endpoint_and_calls_nothing(cloud, gateway, kind, origi
         (AwsInstance, "role_arn", ROLE),
         (AwsInstance, "assume_role_arn", "models"),
         (AwsInstance, "external_id", "without-a-role"),
+        (AzureSecret, "scope", "api://models"),
         (AzureSecret, "assume_role_arn", ROLE),
         (AzureSecret, "client_secret", new_secret("pasted")),
         (AzureSecret, "client_secret_env", new_secret("pasted")),

@@ -3,7 +3,7 @@
 import pytest
 import tenants
 from aws_sources import AwsEnvironment
-from mocks import json_response, new_secret
+from mocks import Response, json_response, new_secret
 
 PROJECT = "X-Amzn-Bedrock-ProjectIdentifier"
 
@@ -16,7 +16,7 @@ def bedrock(cloud):
 def test_only_harmless_and_named_headers_of_the_clouds_pass(bedrock, gateway):
     harmless = ["X-Amzn-Bedrock-GuardrailIdentifier", "X-Amzn-Trace-Id", "X-Ms-Client-Request-Id", "X-Goog-Api-Client"]
     named = ["X-Amz-Source-Arn", "X-Goog-User-Project"]
-    others = [PROJECT, "X-Amzn-New", "X-Goog-Request-Params", "X-Vertex-New", "X-Ms-New"]
+    others = [PROJECT, "X-Amzn-New", "X-Goog-Request-Params", "X-Vertex-New", "X-Ms-New", "X_Ms_New"]
     gateway.start(bedrock.upstream(pass_headers=named))
     assert gateway.message(dict.fromkeys(harmless + named + others, "mine")).status == 200
     arrived = [name for name, value in bedrock.requests[0].headers.items() if value == "mine"]
@@ -31,7 +31,8 @@ def test_own_headers_replace_the_callers_and_stay_with_their_upstream(bedrock, g
     own = {"headers": {PROJECT: "platform", "X-Team": "platform"}, "headers_env": {"X-Subscription": "SUBSCRIPTION"}}
     gateway.start(bedrock.upstream(**own), spare.upstream(name="spare"))
     names = [PROJECT, "x-team", "x-subscription"]
-    assert gateway.message(dict.fromkeys(names, "mine") | {"Connection": "x-team"}).status == 200
+    assert gateway.message(dict.fromkeys(names, "mine") | {"Connection": "x-team", "X_Team": "mine"}).status == 200
+    assert "mine" not in bedrock.requests[0].headers.values()
     assert [bedrock.requests[0].headers.get_all(name) for name in names] == [["platform"], ["platform"], [secret]]
     bedrock.fault = lambda _: json_response({"error": {"message": f"{secret} has failed"}}, 500)
     assert gateway.message().status == 200
@@ -53,11 +54,33 @@ def test_a_file_is_followed_and_its_secrets_stay_hidden(bedrock, gateway):
     assert bedrock.requests[-1].headers["X-Proxy"] == "none"
 
 
+def test_a_repeated_secret_does_not_reach_the_caller(bedrock, gateway):
+    secret = gateway.variables["SECRET"] = new_secret("a/b+c")
+    quoted = gateway.variables["QUOTED"] = 'user="a"'
+    gateway.start(bedrock.upstream(headers_env={"X-Proxy": "SECRET", "X-Login": "QUOTED"}))
+    escaped = secret.replace("/", r"\/") + " or " + secret.replace("+", r"\u002B")
+    bedrock.fault = lambda _: Response(400, f'{{"error": "{escaped}"}}', {"X-Proxy": secret, "X-Echo": f"got {secret}", "X-Other": "1"})
+    answer = gateway.message()
+    assert "… or …" in answer.text and answer.headers["X-Other"] == "1"
+    assert bedrock.requests[0].headers["X-Login"] == quoted
+
+
+def test_a_tenants_key_takes_the_place_of_the_subscription_key(bedrock, gateway):
+    name = "Ocp-Apim-Subscription-Key"
+    gateway.variables |= {"SHARED": new_secret("shared"), "OWN": new_secret("own")}
+    bedrock.fault = bedrock.answer
+    gateway.start(bedrock.upstream(identity=None, headers_env={name: "SHARED"}, tenant_keys={gateway.tenant: "OWN"}))
+    assert [gateway.message().status, gateway.message({"X-Tenant": "other"}).status] == [200, 200]
+    assert [request.headers.get_all(name) for request in bedrock.requests] == [[gateway.variables[key]] for key in ["OWN", "SHARED"]]
+
+
 def test_wrong_settings_are_named_without_their_values(bedrock, gateway):
     gateway.variables["EMPTY"] = ""
     for settings, words in [
         ({"headers": {"X-Team:": "a"}}, "without a colon"),
         ({"headers": {"X-Team": "a\r\nHost: b"}}, "one line"),
+        ({"headers": {"X-Team": "${TEAM}"}}, "not expanded"),
+        ({"headers_file": {"X-Team": "9f8hush7c6b5a4d3e2f1a0b9c8d7e6f5"}}, "not the secret itself"),
         ({"headers": {"Host": "a"}}, "handles itself"),
         ({"headers": {"Ocp-Apim-Subscription-Key": new_secret("pasted")}}, "move it to headers_env"),
         ({"headers": {"X-Team": "a"}, "headers_env": {"x-team": "IDS_SECRET"}}, "same header as headers.X-Team"),

@@ -160,7 +160,8 @@ pub fn describe_ignored_variables(upstreams: &[Upstream], come_from_file: bool) 
     let urls = PROVIDERS.iter().flat_map(|provider| provider.url_variables).filter(|_| come_from_file);
     let is_used = |name: &str| {
         upstreams.iter().any(|upstream| {
-            upstream.api_key_env == name || upstream.tenant_keys.values().any(|key_name| key_name == name)
+            let mut others = upstream.tenant_keys.values().chain(upstream.headers_env.values());
+            upstream.api_key_env == name || others.any(|key_name| key_name == name)
         })
     };
     let sentence = |name: &str| {
