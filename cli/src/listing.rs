@@ -24,15 +24,15 @@ pub struct Listing {
 
 impl Listing {
     /// An empty list. `field` has the entries in the JSON document, and `titles` are those of its table.
-    pub fn new<const N: usize>(output: Output, field: &str, titles: [&str; N]) -> Listing {
+    pub fn new<'a>(output: Output, field: &str, titles: impl IntoIterator<Item = &'a str>) -> Listing {
         Listing { output, json: format!("{{\"{field}\":["), rows: Rows::new(titles), is_empty: true }
     }
 
     /// Adds an entry: its document, or its rows in the table.
-    pub fn add<D: Serialize, const N: usize>(
+    pub fn add<D: Serialize>(
         &mut self,
         document: impl FnOnce() -> D,
-        rows: impl IntoIterator<Item = [String; N]>,
+        rows: impl IntoIterator<Item = impl IntoIterator<Item = String>>,
     ) {
         let comma = if std::mem::take(&mut self.is_empty) { "" } else { "," };
         if self.output.is_json() {

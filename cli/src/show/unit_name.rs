@@ -19,6 +19,11 @@ pub fn is_known() -> bool {
     NAME.get().is_some()
 }
 
+/// Whether the plan has its own name for tokens.
+pub fn is_own() -> bool {
+    NAME.get().is_some_and(Option::is_some)
+}
+
 /// What people call tokens.
 pub fn of_tokens() -> &'static str {
     NAME.get().and_then(Option::as_deref).unwrap_or(Unit::Tokens.as_str())

@@ -101,6 +101,9 @@ fn an_upgrade_keeps_the_rest_of_the_record_and_its_rate_is_not_called_used() {
         [r#"{"tier": "pro"}"#, r#"{"tier": "gold"}"#, "{}"].map(|body| set_tier("acme", body)),
         [200, 400, 400]
     );
+    assert_eq!(set_tier("Acme", r#"{"tier": "free"}"#), 400);
+    let rows = home.table("usage list");
+    assert!(rows.contains("CREDITS") && !rows.contains("MODEL") && !rows.contains("COST"), "{rows}");
     let quota = home.call("GET", "/api/quota/acme", "").1;
     assert_eq!(quota["plan_tier"], "pro");
     let limits = quota["limits"].as_array().unwrap().iter();

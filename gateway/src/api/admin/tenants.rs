@@ -150,8 +150,10 @@ pub(super) async fn set_tier(call: &Call, NewTier { tier }: NewTier) -> Answer<C
     let tier = optional_name("tier", tier.as_deref())?;
     let actor = call.actor()?;
     let plan = call.require_plan().await?;
+    if let Some(refusal) = twins::find_record_refusal(&call.client, tenant.as_str(), &[]).await {
+        return Err(refusal.into());
+    }
     let mut record = TenantRecord::default();
-    let mut warnings = twins::warn_of_record(&call.client, tenant.as_str(), &record).await;
     let edit = |current: &mut TenantRecord| {
         current.tier.clone_from(&tier);
         record = current.clone();
@@ -160,7 +162,7 @@ pub(super) async fn set_tier(call: &Call, NewTier { tier }: NewTier) -> Answer<C
     let turn = call.api.tier_changes.lock().await;
     let answer = call.client.change_tenant(tenant.as_str(), None, actor.as_str(), edit).await?;
     drop(turn);
-    warnings.extend(effects::warn_of_tier(&call.client, &plan, tenant.as_str(), &record).await);
+    let warnings = effects::warn_of_tier(&call.client, &plan, tenant.as_str(), &record).await;
     Ok(add_warnings(Changed::published(&answer), &warnings))
 }
 

@@ -57,12 +57,17 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         ..Default::default()
     };
     let titles = ["row", "time", "kind", "who", "model", unit_name::of_tokens(), "cost", "id or detail"];
-    let mut list = Listing::new(settings.output, "rows", titles);
     let (rows, next, coverage) = read(&client, request).await?;
+    let is_shown = titles.map(|title| match title {
+        "model" if unit_name::is_own() => rows.iter().any(|row| !row.model.is_empty()),
+        "cost" if unit_name::is_own() => rows.iter().any(|row| amount(row, v1::Unit::Micros) != 0),
+        _ => true,
+    });
+    let mut list = Listing::new(settings.output, "rows", keep_shown(titles, is_shown));
     warnings.extend(coverage.as_ref().and_then(v1::UsageCoverage::warning));
     let coverage = coverage.as_ref().map(usage::Coverage::from);
     for row in &rows {
-        list.add(|| usage::row_json(row), once_with(|| cells(row)));
+        list.add(|| usage::row_json(row), once_with(|| keep_shown(cells(row), is_shown)));
     }
     if !list.end_page()? {
         return Ok(());
@@ -106,6 +111,10 @@ fn describe_request(row: &v1::UsageRow) -> String {
         words.extend(details.marks.iter().cloned());
     }
     words.join(" ")
+}
+
+fn keep_shown<T>(cells: [T; 8], is_shown: [bool; 8]) -> impl Iterator<Item = T> {
+    cells.into_iter().zip(is_shown).filter_map(|(cell, is_shown)| is_shown.then_some(cell))
 }
 
 fn cells(row: &v1::UsageRow) -> [String; 8] {
