@@ -101,8 +101,12 @@ fn decision_text(answer: &v1::ExplainResponse) -> String {
             format!("{request} would be admitted, with the tier {}.\n", tier(*tier_number))
         }
         (_, Some(Failure { reason, message, facts })) => {
-            let wait =
-                facts.retry_after_ms.map(|ms| format!("It can be tried again in {}.\n", format_duration(ms)));
+            // The balance does not know when its line ends.
+            let has_line = answer.stop.as_ref().is_some_and(|stop| stop.waiting > 0);
+            let wait = facts
+                .retry_after_ms
+                .filter(|_| !has_line)
+                .map(|ms| format!("It can be tried again in {}.\n", format_duration(ms)));
             let request = if may_wait { "A request that does not wait" } else { "The request" };
             format!("{request} would be refused ({reason}): {message}\n{}", wait.unwrap_or_default())
         }

@@ -10,7 +10,8 @@ use crate::output::{Rows, group_digits};
 /// A row for each balance, and below a shared one a row for each of its tenants.
 pub fn rates_text(found: &v1::SearchRatesResponse, money: &Money) -> String {
     if found.rates.is_empty() {
-        return "No request waits, and no shared rate or quota is in use.\n".to_owned();
+        return "None of the requests that this list covers waits, or uses a shared rate or quota.\n"
+            .to_owned();
     }
     let mut rows =
         Rows::new(["limit", "for", "amount", "full", "waiting", "longest wait", "running", "ended"]);
@@ -22,13 +23,23 @@ pub fn rates_text(found: &v1::SearchRatesResponse, money: &Money) -> String {
     for rate in &found.rates {
         let subject = rate.subject.clone().unwrap_or_default();
         let level = rate.quota.as_ref().and_then(|balance| {
-            Some((money.with_unit(balance.unit, balance.limit?), format!("{} %", balance.ratio_ppm / 10_000)))
+            let amount = match rate.refill.zip(rate.refill_ms) {
+                Some((refill, per_ms)) => format!(
+                    "{} in {}, burst {}",
+                    money.with_unit(balance.unit, refill),
+                    format_duration(per_ms).replace(".0 s", " s"),
+                    money.amount(balance.unit, balance.limit?)
+                ),
+                None => money.with_unit(balance.unit, balance.limit?),
+            };
+            Some((amount, format!("{} %", balance.ratio_ppm / 10_000)))
         });
         let (amount, full) = level.unwrap_or_default();
-        add_row(
-            [subject.limit.clone(), owner_text(&subject), amount, full],
-            &rate.total.clone().unwrap_or_default(),
-        );
+        let mut owner = owner_text(&subject);
+        if !rate.upstreams.is_empty() {
+            owner += &format!(" at {}", rate.upstreams.join(", "));
+        }
+        add_row([subject.limit.clone(), owner, amount, full], &rate.total.clone().unwrap_or_default());
         for part in rate.tenants.iter().filter(|_| subject.tenant.is_none()) {
             add_row(
                 [String::new(), format!("tenant {}", name(&part.tenant)), String::new(), String::new()],

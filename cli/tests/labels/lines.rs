@@ -40,7 +40,9 @@ fn top_and_explain_show_a_line_at_a_quota() {
     dev.until("three wait", &["top", "rates"], |top| top["rates"][0]["waiting"] == 3);
 
     let top = read_text("top rates");
-    for part in ["local-slots ", "100 % 3 ", "tenant acme 2 ", "tenant beta 1 ", "tenant first 0 2 0"] {
+    for part in
+        ["local-slots ", " at default ", "100 % 3 ", "tenant acme 2 ", "tenant beta 1 ", "tenant first 0 2 0"]
+    {
         has(&top, part);
     }
     let own = read_text("top rates --tenant beta");

@@ -58,6 +58,10 @@ impl PendingChat {
         PendingChat(tokio::spawn(async move { read(response.await.unwrap()).await }))
     }
 
+    pub fn hang_up(self) {
+        self.0.abort();
+    }
+
     pub fn has_ended(&self) -> bool {
         self.0.is_finished()
     }

@@ -76,6 +76,7 @@ async fn a_line_at_a_quota_is_listed_and_explained_and_a_tenant_sees_only_its_pa
         json!([explained["admitted"], explained["limits"][0]["limit"], explained["skipped"]]),
         json!([false, "a", []])
     );
+    assert!(explained.to_string().contains("and come first"), "{explained}");
     let with_spare = explain(&gateway, "small").await;
     assert_eq!(json!([with_spare["admitted"], with_spare["stop"]]), json!([true, null]));
 
@@ -128,6 +129,7 @@ async fn a_wait_is_counted_once_and_a_refresh_gets_only_new_rows() {
     assert_eq!(sums.map(|pointer| add_up(&next, pointer))[..4], [1, 1, 0, 0]);
     assert_eq!(next["intervals"][0]["model"], "large");
     let shared = &read(&gateway, OPERATOR, "rates?tenant=beta").await["rates"][0];
+    assert_eq!(json!([shared["refill"], shared["refill_ms"]]), json!([100, 60_000]));
     assert_eq!(list_parts(shared), json!([["beta", 0, 0, 1]]));
 }
 
@@ -146,4 +148,20 @@ async fn a_wait_for_a_slot_of_the_gateway_is_in_the_row() {
     tokio::time::sleep(std::time::Duration::from_millis(2)).await;
     drop(running);
     rows(&gateway, "tenant=acme&status=200&where=waited_ms%3E=1", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_that_gives_up_in_line_counts_as_refused() {
+    let (world, gateway) = start(&quota("a", ONE_SLOT_WITH_LINE)).await;
+    let _running = occupy(&gateway, "large").await;
+    let chat = PendingChat::send(&gateway, &[ACME], json!({"max_tokens": 1}));
+    until_waiting(&world, "a", 1).await;
+    eventually("the gateway has asked again, so it knows of the line", async || {
+        let rates = read(&gateway, OPERATOR, "rates").await;
+        (rates["rates"][0]["longest_wait_ms"].as_u64()? > 2_500).then_some(())
+    })
+    .await;
+    chat.hang_up();
+    let row = rows(&gateway, "kind=refusals", 1).await.remove(0);
+    assert_eq!(json!([row["tenant"], row["limit"]]), json!(["acme", "a"]));
 }

@@ -50,6 +50,8 @@ pub struct LineRefusal {
     pub refusal: Refusal,
     /// Whether the balance has enough, but other requests come first.
     pub is_behind_others: bool,
+    /// For a final refusal: whether other requests wait for the balance, whatever it has.
+    pub has_line: bool,
     /// Whether the limit is a quota of the reserve's next attempt.
     pub is_by_quota: bool,
     /// For a final refusal: a guess at the time until the line would let the request pass, ms.

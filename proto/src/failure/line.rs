@@ -18,7 +18,7 @@ const RETRY_MS_MIN: u64 = 1_000;
 
 impl Failure {
     pub(super) fn from_line(line: &LineRefusal) -> Failure {
-        let LineRefusal { refusal, is_behind_others, is_by_quota, turn_in_ms, waiting } = line;
+        let LineRefusal { refusal, is_behind_others, has_line, is_by_quota, turn_in_ms, waiting } = line;
         let mut failure = Failure::from(refusal);
         if *is_by_quota {
             failure = failure.with_metadata(NEXT_ATTEMPT, true);
@@ -30,11 +30,14 @@ impl Failure {
         let final_ms = rejection.retry_after_ms.max(*turn_in_ms).unwrap_or(0).max(RETRY_MS_MIN);
         rejection.retry_after_ms = Some(waiting.map_or(final_ms, |waiting| waiting.pause_ms));
         failure.facts.retry_after_ms = rejection.retry_after_ms;
-        if *is_behind_others {
+        // What running requests give back goes to the line, so it would not help to wait for their end.
+        if *is_behind_others || (*has_line && rejection.reason == Reason::Held) {
             failure.message = format!(
                 "other requests wait for the limit {} and come first; wait longer, or {ASK_OPERATOR}",
                 rejection.limit
             );
+        }
+        if *is_behind_others {
             failure = failure.with_metadata(LINE, true);
         }
         match waiting {

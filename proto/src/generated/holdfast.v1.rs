@@ -14436,6 +14436,14 @@ pub struct Rate {
     /// Those with the most requests first. At most 20.
     #[prost(message, repeated, tag = "6")]
     pub tenants: ::prost::alloc::vec::Vec<RateUse>,
+    /// A bucket gains `refill` in each `refill_ms`, and the limit of `quota` is its burst. Absent if `quota` is.
+    #[prost(uint64, optional, tag = "7")]
+    pub refill: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "8")]
+    pub refill_ms: ::core::option::Option<u64>,
+    /// For the quota of a provider. Empty if `quota` is absent.
+    #[prost(string, repeated, tag = "9")]
+    pub upstreams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Numbers of requests.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -20,6 +20,11 @@ documents! {
         balance: Option<Limit> = rate.quota.as_ref().map(Limit::of),
         /// Whether it is the quota of a provider
         is_quota: bool = rate.is_quota,
+        /// The upstreams of that quota
+        upstreams: Vec<String> = rate.upstreams.clone(),
+        /// What a bucket gains in each `refill_ms`. The limit of `balance` is its burst
+        refill: Option<u64> = rate.refill,
+        refill_ms: Option<u64> = rate.refill_ms,
         /// 0: requests do not wait for it
         wait_max_ms: u64 = rate.wait_max_ms,
         /// Those with the most requests first. At most 20

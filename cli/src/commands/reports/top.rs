@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast_client::{Client, Labels, v1};
+use holdfast_gateway::review::twins;
 use holdfast_ledger::plan::{Level, Limit, Plan};
 use holdfast_proto::figures::{main_limit, why_no_traffic};
 use holdfast_proto::json;
@@ -10,7 +11,7 @@ use serde_json::Value;
 
 use crate::calls::{self, read_active_plan};
 use crate::commands::labels::LabelArgs;
-use crate::commands::{choices, money};
+use crate::commands::{choices, money, warnings};
 use crate::dev::StopSignal;
 use crate::failure::{Failure, Outcome};
 use crate::settings::Settings;
@@ -80,6 +81,11 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         ));
     }
     let client = calls::client(settings)?;
+    if let Some(tenant) = &args.tenant
+        && let Some(refusal) = twins::find_tenant_refusal(&client, tenant).await
+    {
+        warnings::write(settings, &[refusal]);
+    }
     if args.watch {
         let mut stop = StopSignal::listen(false)?;
         return tokio::select! {

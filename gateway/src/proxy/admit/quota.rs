@@ -128,8 +128,8 @@ impl QuotaRequest {
     }
 
     /// Counts a refusal that the caller may get, for the reports on traffic.
-    pub(crate) fn count_refusal(&self, refusal: &Refusal) {
-        self.services.admission.count_refusal(refusal, &self.request, SentLabels::none());
+    pub(crate) fn count_refusal(&self, refusal: &Refusal, labels: &SentLabels) {
+        self.services.admission.count_refusal(refusal, &self.request, labels);
     }
 
     /// Asks the ledger once for room in the provider's quota. Returns `None` if the attempt runs uncounted, because the

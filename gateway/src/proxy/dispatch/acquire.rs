@@ -163,7 +163,7 @@ impl Dispatch {
         last: &Refusal,
         began: Instant,
     ) {
-        quota.count_refusal(last);
+        quota.count_refusal(last, &self.routed.incoming.labels);
         for candidate in full {
             let error = candidate
                 .quota_wait_ms

@@ -24,7 +24,7 @@ struct Asks {
     estimates: Vec<GroupRequest>,
     /// The candidates of one name that the request asks for in turn. Empty until a quota stops an ask.
     stopped: Vec<StoppedCandidate>,
-    wait: Option<LineWait>,
+    wait: Option<Box<LineWait>>,
 }
 
 struct StoppedCandidate {
@@ -81,6 +81,7 @@ impl Dispatch {
             self.routed.candidates.unassign();
             Box::pin(self.pause(pause, &mut asks.wait, caller.as_deref_mut())).await?;
         };
+        LineWait::end(asks.wait);
         if let Some(waiter) = &mut self.routed.waiter {
             waiter.end_wait();
         }

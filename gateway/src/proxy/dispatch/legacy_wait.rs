@@ -7,6 +7,7 @@ use holdfast_client::admission::engine::AdmissionWaiter;
 
 use super::Dispatch;
 use super::acquire::CandidateWithQuota;
+use super::waiting::LineWait;
 use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::admit::quota::{QuotaRequest, explain_quota_refusal};
 use crate::proxy::admit::waiting::Pause;
@@ -53,6 +54,7 @@ impl Dispatch {
             }
             self.pause(pause, &mut line_wait, Some(caller)).await?;
         };
+        LineWait::end(line_wait);
         if let Some(waiter) = &mut self.routed.waiter {
             waiter.end_wait();
             waiter.leave_line();

@@ -5,25 +5,48 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::OptionFuture;
+use holdfast_client::admission::engine::Refusal;
+use holdfast_client::{Rejection, SentLabels};
+use holdfast_proto::ledger::command::Request;
 use tracing::Span;
 
 use super::Dispatch;
 use crate::answer::ErrorAnswer;
-use crate::metrics::Metrics;
 use crate::proxy::admit::waiting::Pause;
 use crate::proxy::relay::reply::Caller;
+use crate::proxy::services::Services;
 use crate::spans;
 
-/// The time in one line, for the metrics and a span.
+/// The time in one line, for the metrics and a span. If it is dropped before [`LineWait::end`], the request has left
+/// the line without an answer. That counts as a refusal by its limit, or no report would show it.
 pub(super) struct LineWait {
-    metrics: Arc<Metrics>,
+    services: Arc<Services>,
     began: Instant,
+    request: Request,
+    labels: SentLabels,
+    rejection: Option<Rejection>,
     _span: Span,
+}
+
+impl LineWait {
+    /// The request is admitted, or refused for good.
+    pub(super) fn end(wait: Option<Box<LineWait>>) {
+        if let Some(mut wait) = wait {
+            wait.rejection = None;
+        }
+    }
 }
 
 impl Drop for LineWait {
     fn drop(&mut self) {
-        self.metrics.wait_seconds.observe(self.began.elapsed().as_secs_f64());
+        self.services.metrics.wait_seconds.observe(self.began.elapsed().as_secs_f64());
+        if let Some(rejection) = &self.rejection {
+            self.services.admission.count_refusal(
+                &Refusal::Limit(rejection.into()),
+                &self.request,
+                &self.labels,
+            );
+        }
     }
 }
 
@@ -33,14 +56,20 @@ impl Dispatch {
     pub(super) async fn pause(
         &mut self,
         pause: Pause,
-        wait: &mut Option<LineWait>,
+        wait: &mut Option<Box<LineWait>>,
         caller: Option<&mut Caller>,
     ) -> Option<()> {
-        wait.get_or_insert_with(|| LineWait {
-            metrics: Arc::clone(&self.services.metrics),
-            began: Instant::now(),
-            _span: spans::wait_for_limit(pause.rejection.as_ref().map(|no| no.limit.as_str())),
+        let wait = wait.get_or_insert_with(|| {
+            Box::new(LineWait {
+                services: Arc::clone(&self.services),
+                began: Instant::now(),
+                request: self.routed.incoming.request.clone(),
+                labels: self.routed.incoming.labels.clone(),
+                rejection: None,
+                _span: spans::wait_for_limit(pause.rejection.as_ref().map(|no| no.limit.as_str())),
+            })
         });
+        wait.rejection = pause.rejection.or(wait.rejection.take());
         tokio::select! {
             biased;
             Some(()) = OptionFuture::from(caller.map(Caller::closed)) => {}

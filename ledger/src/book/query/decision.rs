@@ -275,6 +275,13 @@ impl Book {
         self.explain_limit(plan, &balance, OtherNames::none(), now_ms)
     }
 
+    /// For a bucket: its refill, and the ms that this takes.
+    pub fn find_refill(&self, key: &Arc<LineageId>, at_ms: u64) -> Option<(u64, u64)> {
+        let unit = self.plan()?.plan.limit(&key.limit)?.unit;
+        let (lineage, _) = self.project(key, unit, at_ms.max(self.header.clock_ms)).ok()??;
+        lineage.bucket().map(|bucket| (bucket.amount, bucket.per_ms))
+    }
+
     fn explain_limit(
         &self,
         plan: &Plan,

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::capacity::{BalanceDemand, ReserveOptions, UpstreamAttempt};
+use holdfast_ledger::answer::Refusal;
+use holdfast_ledger::capacity::{BalanceDemand, LineRefusal, ReserveOptions, UpstreamAttempt};
 use holdfast_ledger::command::{Request, Reserve, Sender};
 use holdfast_ledger::labels::{Explanation, SentLabels};
 use holdfast_ledger::record::Lane;
@@ -39,13 +40,22 @@ impl StopSearch<'_> {
             ));
         }
         let mut at_quotas = Vec::new();
+        let mut knows_all_quotas = self.request.model.is_some();
         for attempt in &self.lines.attempts {
             let mut quotas = self.list_balances(book, Some(decode_attempt(attempt)?));
             quotas.retain(|balance| balance.is_quota);
+            knows_all_quotas &= !quotas.is_empty();
             for quota in &quotas {
                 self.add_quota(explanation, book, quota);
             }
             at_quotas.push(self.find_stopping(quotas).map(|quota| (quota, Some(attempt.upstream.clone()))));
+        }
+        if let Some(published) = book.plan().filter(|_| knows_all_quotas) {
+            for (limit, why) in &mut explanation.skipped {
+                if published.plan.limit(limit).is_some_and(|limit| limit.is_upstream_limit()) {
+                    "it is the quota of another upstream or model".clone_into(why);
+                }
+            }
         }
         // One upstream with room is enough. Otherwise the request waits if any quota lets it.
         let at_quotas: Vec<_> = at_quotas.into_iter().collect::<Option<_>>().unwrap_or_default();
@@ -54,8 +64,9 @@ impl StopSearch<'_> {
         let Some((balance, upstream)) = at_own_limit.or(at_quota) else { return Ok(None) };
 
         let is_certain = upstream.is_none() || self.lines.is_complete;
-        if is_certain && explanation.decision.is_ok() && explanation.lane == Lane::Enforced {
-            explanation.decision = Err(balance.refusal.clone());
+        if is_certain && explanation.lane == Lane::Enforced {
+            let refusal = explanation.decision.clone().err().unwrap_or_else(|| balance.refusal.clone());
+            explanation.decision = Err(self.add_line(refusal, &balance));
         }
         let visible = self.waiting.iter().filter(|other| {
             other.balance == balance.key && permissions.sees(&other.tenant, other.user.as_ref())
@@ -86,11 +97,27 @@ impl StopSearch<'_> {
         book.demand(&command, self.now_ms).map(|demand| demand.balances).unwrap_or_default()
     }
 
+    fn has_line(&self, balance: &BalanceDemand) -> bool {
+        balance.keeps_order && self.waiting.iter().any(|other| other.balance == balance.key)
+    }
+
     fn find_stopping(&self, balances: Vec<BalanceDemand>) -> Option<BalanceDemand> {
-        balances.into_iter().find(|balance| {
-            balance.is_short
-                || (balance.keeps_order && self.waiting.iter().any(|other| other.balance == balance.key))
-        })
+        balances.into_iter().find(|balance| balance.is_short || self.has_line(balance))
+    }
+
+    /// The refusal as the line at this balance would give it.
+    fn add_line(&self, refusal: Refusal, balance: &BalanceDemand) -> Refusal {
+        if !self.has_line(balance) || refusal.rejection().is_none_or(|no| no.limit != balance.key.limit) {
+            return refusal;
+        }
+        Refusal::InLine(Box::new(LineRefusal {
+            refusal,
+            is_behind_others: !balance.is_short,
+            has_line: true,
+            is_by_quota: false,
+            turn_in_ms: None,
+            waiting: None,
+        }))
     }
 
     fn add_quota(&self, explanation: &mut Explanation, book: &Book, quota: &BalanceDemand) {

@@ -63,6 +63,7 @@ impl Ask<'_> {
         LineRefusal {
             refusal: balance.refusal.clone(),
             is_behind_others: !balance.is_short,
+            has_line: false,
             is_by_quota: balance.is_quota && self.has_next_attempt,
             turn_in_ms,
             waiting: None,

@@ -187,6 +187,10 @@ impl BalanceLine {
             && self.estimate_wait_ms(missing, balance, now_ms).is_none_or(|ms| ms > left_ms)
     }
 
+    pub(super) fn has_several_places(&self) -> bool {
+        self.entries.len() > 1
+    }
+
     /// A guess at the time until a place is called.
     pub(super) fn estimate_turn_ms(
         &mut self,

@@ -203,8 +203,10 @@ impl Places {
         };
         let Some(permit) = permit else {
             let turn_in_ms = self.estimate_retry_ms(ask, &place, balance, now_ms);
+            let position = self.lines.find_position(&place.standing.positions, balance);
+            let has_line = position.is_some_and(|(line, _)| line.has_several_places());
             self.end_ask(ask, place, |position| left_ms == 0 || position.is_among(&demand.balances));
-            return ask.refuse(balance, turn_in_ms);
+            return LineRefusal { has_line, ..ask.refuse(balance, turn_in_ms) };
         };
         let pause_ms = self.choose_pause_ms(&place, balance, now_ms);
         let waiting = WaitingRequest {

@@ -64,8 +64,9 @@ test("an ordinary API has its own first steps, its unit and its tiers", async (c
   await visits(admin, "overview", "Overview", "Add filter", "Show all");
   await admin.sees("Credits by hour");
   await admin.sees("Nobody is near a limit");
-  await admin.sees("1 request · 0 errors", admin.find("region", "Traffic by minute"));
+  await admin.sees("1 request · 0 refusals", admin.find("region", "Traffic by minute"));
   await admin.sees("of 1,000,000 credits available", admin.find("region", "Rates and lines"));
+  await admin.sees("Refills by 1,000,000 credits a day", admin.find("region", "Rates and lines"));
   await admin.inspects("own api overview");
   await visits(admin, booked.slice(2), "Request", "Refund");
   await visits(admin, "tenants", "Tenants", "Download report");

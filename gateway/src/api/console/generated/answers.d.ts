@@ -901,10 +901,13 @@ export type SharedRate = {
   ended: Count;
   is_quota: boolean;
   longest_wait_ms: Count;
+  refill: Count | null;
+  refill_ms: Count | null;
   running: Count;
   subject: SubjectNames;
   tenants: Array<TenantRateUse>;
   tokens: Count;
+  upstreams: Array<string>;
   wait_max_ms: Count;
   waiting: Count;
 };

@@ -90,8 +90,10 @@ fn add_row(interval: &mut v1::ActivityInterval, row: &v1::UsageRow) {
     if row.waited_ms() > 0 {
         add_duration(interval.waited.get_or_insert_default(), row.waited_ms());
     }
-    // An operator may resolve a request days after it ran.
-    if let Some(duration_ms) = row.duration_ms().filter(|_| row.kind() != UsageKind::Resolution) {
+    // The end of a lost request is only the time at which an operator or the ledger has given it up.
+    let is_lost =
+        row.kind() == UsageKind::Resolution || (row.kind() == UsageKind::Estimate && row.details.is_none());
+    if let Some(duration_ms) = row.duration_ms().filter(|_| !is_lost) {
         add_duration(interval.ran.get_or_insert_default(), duration_ms);
     }
 }
@@ -100,4 +102,24 @@ fn add_duration(durations: &mut v1::Durations, duration_ms: u64) {
     durations.count += 1;
     durations.sum_ms = durations.sum_ms.saturating_add(duration_ms);
     durations.longest_ms = durations.longest_ms.max(duration_ms);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_request_has_no_duration() {
+        let mut interval = v1::ActivityInterval::default();
+        for (kind, ended_at_ms) in
+            [(UsageKind::Settlement, 8), (UsageKind::Estimate, 7_200_000), (UsageKind::Resolution, 9_000)]
+        {
+            add_row(
+                &mut interval,
+                &v1::UsageRow { kind: kind.into(), started_at_ms: 1, ended_at_ms, ..Default::default() },
+            );
+        }
+        assert_eq!(interval.requests, 3);
+        assert_eq!(interval.ran, Some(v1::Durations { count: 1, sum_ms: 7, longest_ms: 7 }));
+    }
 }

@@ -118,9 +118,15 @@ impl RateList {
         self.read(cx, |permissions, book| {
             let mut quota = v1::QuotaLine::from(&book.explain_balance(key, None, self.at_ms)?.line);
             quota.apply_wording(book.wording());
+            let is_visible = sees_balance(permissions, key);
+            let (refill, refill_ms) = book.find_refill(key, self.at_ms).filter(|_| is_visible).unzip();
+            let planned = book.plan_extension()?.limits.get(&key.limit).filter(|_| is_visible);
             Some(v1::Rate {
+                refill,
+                refill_ms,
+                upstreams: planned.map(|limit| limit.upstreams.clone()).unwrap_or_default(),
                 subject: Some(key.as_ref().into()),
-                quota: sees_balance(permissions, key).then_some(quota),
+                quota: is_visible.then_some(quota),
                 is_quota: book.plan()?.plan.limit(&key.limit)?.is_upstream_limit(),
                 wait_max_ms: book.plan_extension()?.wait_max_ms(&key.limit).unwrap_or(0),
                 ..Default::default()

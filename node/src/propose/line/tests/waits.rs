@@ -235,6 +235,7 @@ fn a_caller_that_does_not_wait_is_told_when_the_line_ends() {
         }
         let Answer::Refused(refusal) = leader.ask(&mut caller("other", 1, 0)) else { panic!() };
         let failure = Failure::from(&refusal);
+        assert!(failure.message.contains("and come first"), "{}", failure.message);
         assert_eq!(failure.facts.retry_after_ms, Some(retry_after_ms));
         assert_eq!(failure.waiting(), None);
     }

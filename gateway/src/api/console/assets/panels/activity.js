@@ -24,6 +24,8 @@ import { columnsOf, rangeParameters, rangeQuery, recentRange } from "./range.js"
 /** @typedef {{ id: string, last: Activity["last"], intervals: Map<string, ActivityInterval> }} Tally What one query has read so far. */
 
 const MODELS_MAX = 20;
+const LINE_NOTE = "A request that gives up in a line counts as a refusal, without its wait.";
+const GAP_NOTE = "Not counted: requests that fail before the ledger decides, such as with a wrong key or while the ledger is down.";
 
 /** @type {Tally | undefined} It outlives its view, so that a click on "Split by" does not read a day's rows again. */
 let latestTally;
@@ -95,11 +97,12 @@ const durationsText = (durations) => `mean ${duration(meanMs(durations))} · lon
 /** @param {Totals[]} totals One for each column. */
 function plotRequests(totals) {
   const series = [
-    { name: "Succeeded", colour: "series-0", values: totals.map((one) => BigInt(one.requests - one.errors)) },
+    { name: me.has_models ? "Succeeded" : "Ended", colour: "series-0", values: totals.map((one) => BigInt(one.requests - one.errors)) },
     { name: "Errors", colour: "bad", values: totals.map((one) => BigInt(one.errors)) },
     { name: "Refusals", colour: "warn", values: totals.map((one) => BigInt(one.refusals)) },
   ];
-  return { series, show: count, showShort: shortCount };
+  const showsErrors = me.has_models || totals.some((one) => one.errors > 0);
+  return { series: series.filter(({ colour }) => showsErrors || colour !== "bad"), show: count, showShort: shortCount };
 }
 
 /**
@@ -170,8 +173,9 @@ export function activityPanel(chosen, filters, by) {
   const runs = plotCard("Duration");
   const progress = h("div", { class: "late" });
   const models = stack();
-  const plots = h("div", { class: "columns three" }, traffic.element, waits.element, runs.element);
-  const figures = h("div", { class: "stack", hidden: true }, progress, plots, by && card("By model", models));
+  const plots = h("div", { class: me.has_models ? "columns three" : "columns" }, traffic.element, me.has_models && waits.element, runs.element);
+  const gaps = h("small", {}, me.has_models && `${LINE_NOTE} `, GAP_NOTE);
+  const figures = h("div", { class: "stack", hidden: true }, progress, plots, gaps, by && card("By model", models));
   /** @type {(view: string, text: string, outcome?: string) => Node} */
   const link = (view, text, outcome) => h("a", { href: addressOf(view, { ...filters, ...rangeParameters(chosen), outcome }) }, text);
 
@@ -182,7 +186,8 @@ export function activityPanel(chosen, filters, by) {
     const { requests, errors, refusals, waited, ran } = addUp(intervals);
     const counts = [
       link("requests", counted(requests, "request")),
-      link("requests", counted(errors, "error"), "failed"),
+      // A middleware reports no status, so "0 errors" would be a guess.
+      (me.has_models || errors > 0) && link("requests", counted(errors, "error"), "failed"),
       fitsRefusals(filters) && link("refusals", counted(refusals, "refusal")),
     ];
     traffic.update(joined(counts), { columns, ...plotRequests(totals) });

@@ -12,7 +12,7 @@ import { table } from "../parts/table.js";
 import { count, counted, percent, shortCount } from "../text/amounts.js";
 import { name, partsOf, queryOf, whoText } from "../text/names.js";
 import { duration } from "../text/times.js";
-import { unitTitle } from "../text/units.js";
+import { unitTitle, withUnit } from "../text/units.js";
 import { NEAR, usedOf } from "./limits.js";
 
 /** @import { Rates, SharedRate, TenantRateUse } from "../../generated/answers.js" */
@@ -21,6 +21,13 @@ import { NEAR, usedOf } from "./limits.js";
 /** Until somebody asks for all. */
 const RATES_MAX = 4;
 const TENANTS_MAX = 4;
+
+const PERIODS = new Map([
+  [1000, "a second"],
+  [60_000, "a minute"],
+  [3_600_000, "an hour"],
+  [86_400_000, "a day"],
+]);
 
 /**
  * @param {string} [tenant] Counts only its requests.
@@ -44,15 +51,22 @@ export function waitingText({ waiting, longest_wait_ms }, whose) {
   return `${counted(waiting, "request")} ${where}, the oldest for ${duration(Number(longest_wait_ms))}`;
 }
 
+/** @param {SharedRate} rate */
+function refillNote({ balance, refill, refill_ms }) {
+  if (!balance || refill === null) return null;
+  const period = PERIODS.get(Number(refill_ms)) ?? `in ${duration(Number(refill_ms))}`;
+  return h("p", { class: "soft" }, `Refills by ${withUnit(refill, balance.unit)} ${period}`);
+}
+
 /** @param {Who} who */
 const subjectLink = (who) => h("a", { href: addressOf("subject", queryOf(who)) }, name(whoText(who)));
 
 /** @param {SharedRate} rate */
-function ownerOf({ subject, is_quota }) {
+function ownerOf({ subject, is_quota, upstreams }) {
   const parts = partsOf(subject);
   const kind = is_quota ? "provider’s quota" : !subject.tenant && "shared";
   const owner = parts[0].kind && [subjectLink(subject), parts.length > 1 && subject.tenant && [" in ", name(subject.tenant)]];
-  return joined([kind, owner, name(subject.model), name(subject.route), name(subject.region)]);
+  return joined([kind, ...upstreams.map(name), owner, name(subject.model), name(subject.route), name(subject.region)]);
 }
 
 /**
@@ -67,7 +81,7 @@ export function rateBar(rate, below, whose) {
   const title = h("h3", {}, subject.limit, " ", h("small", {}, ownerOf(rate)));
   const share = balance && balance.limit !== null && h("b", { class: `toned ${tone}` }, `${percent(balance.ratio)}\u00a0used`);
   const level = balance
-    ? [meter(tone, { used: balance.ratio }), h("span", {}, usedOf({ ...balance, subject, forecast: null }))]
+    ? [meter(tone, { used: balance.ratio }), h("span", {}, usedOf({ ...balance, subject, forecast: null })), refillNote(rate)]
     : soft("Others use it too. You see only your own part.");
   const text = hasLine || Number(rate.wait_max_ms) > 0 ? waitingText(rate, whose) : "Requests cannot wait for it";
   const line = hasLine ? h("b", { class: "toned bad" }, text) : soft(text);

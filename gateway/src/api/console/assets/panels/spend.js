@@ -50,7 +50,7 @@ function spendTiles(lines, range, filters) {
     {
       title: unitTitle("tokens"),
       figure: exact(tokens, "tokens", shortCount(tokens)),
-      note: requests > 0n && `${count(tokens / requests)} a request`,
+      note: requests > 0n && `${count((tokens + requests / 2n) / requests)} a request`,
     },
     fitsRefusals(filters) && {
       title: "Refused",

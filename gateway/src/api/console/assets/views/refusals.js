@@ -26,7 +26,7 @@ const MODELS_MAX = 10;
 
 const REASONS = new Map([
   ["spent", "The limit is used up. Wait until it resets, or have it raised."],
-  ["held", "Running requests hold the rest. Try again when they end."],
+  ["held", "Running requests hold the rest, or others in line come first. Try again when they end."],
   ["never fits", "The request is larger than the whole limit. Send a smaller one."],
   ["debt", "Earlier requests used more than the limit had. It admits again when that is repaid."],
   ["frozen", "A freeze stops all requests until somebody lifts it."],

@@ -46,14 +46,14 @@ const SLOW_MS = 10_000;
 const OUTCOMES = [
   { id: "", title: "any", where: [] },
   // This lists rows that were passed on too: if no fallback was admitted, a failed request may have no other row.
-  { id: "failed", title: "failed", where: ["status>=400"] },
+  { id: "failed", title: "failed", where: ["status>=400"], needsModels: true },
   // Such a row has status 200, and the API has no "or" between columns.
   { id: "failed-stream", title: "failed mid-stream", where: ["marks=failed"], needsModels: true },
   { id: "slow", title: `slow (${SLOW_MS / 1000} s or more)`, where: [`total_ms>=${SLOW_MS}`] },
   { id: "waited", title: "waited", where: ["waited_ms>=1"], needsModels: true },
   { id: "fallback", title: "fallback", where: ["marks=fallback"], needsModels: true },
   { id: "shortened", title: "shortened", where: ["marks=shortened"], needsModels: true },
-  { id: "caller-left", title: "caller left", where: ["marks=caller_left"] },
+  { id: "caller-left", title: "caller left", where: ["marks=caller_left"], needsModels: true },
 ];
 
 /** What to do about an id that the record does not have. */
@@ -231,7 +231,7 @@ export function requests(parameters) {
   );
   const outcomes = menu(
     "Outcome",
-    OUTCOMES.filter(({ needsModels }) => me.has_models || !needsModels).map(({ id, title }) => [id, title]),
+    OUTCOMES.filter(({ id, needsModels }) => me.has_models || !needsModels || id === outcome.id).map(({ id, title }) => [id, title]),
     outcome.id,
     (value) => change({ outcome: value || null }),
   );
