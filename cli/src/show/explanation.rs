@@ -34,6 +34,14 @@ pub fn explanation_text(answer: &v1::ExplainResponse, money: &Money) -> String {
                 _ if is_waited_for => "WAITS".to_owned(),
                 (0, Some(_)) => "fits".to_owned(),
                 (0, None) => "not asked".to_owned(),
+                // Only the quota of a further upstream can refuse while the request waits at one.
+                _ if answer
+                    .stop
+                    .as_ref()
+                    .is_some_and(|stop| stop.wait_max_ms > 0 && stop.upstream.is_some()) =>
+                {
+                    "FULL".to_owned()
+                }
                 (why, _) => format!("REFUSES: {}", reason(why)),
             },
         ]);

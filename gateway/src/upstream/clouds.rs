@@ -23,9 +23,14 @@ pub(super) struct SignIn {
 }
 
 impl Upstream {
+    /// A tenant's key replaces the identity, unless it is only a subscription key.
+    fn signs_in_for(&self, tenant: &TenantId) -> bool {
+        !self.has_key_of(tenant) || self.keys.find_subscription_header().is_some()
+    }
+
     /// Whether the tenant's requests need the identity, and that has no valid credential now.
     pub(crate) fn lacks_credential(&self, tenant: &TenantId) -> bool {
-        !self.has_key_of(tenant) && self.identity().is_some_and(|identity| identity.credential().is_err())
+        self.signs_in_for(tenant) && self.identity().is_some_and(|identity| identity.credential().is_err())
     }
 
     /// Starts its identity, unless one of the `others` has an equal one.
@@ -62,7 +67,7 @@ impl Upstream {
         if self.config.hosted.is_some() {
             self.adapt_to_vertex(&mut request, path)?;
         }
-        let Some(SignIn { identity, signer }) = self.sign_in.as_ref().filter(|_| !self.has_key_of(tenant))
+        let Some(SignIn { identity, signer }) = self.sign_in.as_ref().filter(|_| self.signs_in_for(tenant))
         else {
             return Ok(self.pool.send_pieces(request).await?);
         };

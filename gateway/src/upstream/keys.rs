@@ -97,7 +97,7 @@ impl Keys {
     pub(super) fn find_subscription_header(&self) -> Option<&HeaderName> {
         let mut names = self.secret_headers.iter().map(|(name, _)| name);
         names.find(|name| {
-            self.shared.is_none() && matches!(name.as_str(), "ocp-apim-subscription-key" | "api-key")
+            self.shared.is_none() && (*name == "api-key" || name.as_str().ends_with("subscription-key"))
         })
     }
 

@@ -229,7 +229,7 @@ impl Upstream {
             }
         };
         let mut response = sending.await?;
-        if self.keys.has_secret_headers() {
+        if self.keys.has_secret_headers() || !response.status().is_success() {
             self.remove_secret_headers(response.headers_mut());
         }
         if unknown_operations::is_optional_path(from.uri.path()) {

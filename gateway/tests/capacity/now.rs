@@ -165,3 +165,22 @@ async fn a_caller_that_gives_up_in_line_counts_as_refused() {
     let row = rows(&gateway, "kind=refusals", 1).await.remove(0);
     assert_eq!(json!([row["tenant"], row["limit"]]), json!(["acme", "a"]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_a_fallback_answers_counts_once_and_not_as_refused() {
+    let world = World::new(&plan("", &(quota("a", ONE_SLOT) + CALLS))).await;
+    world.set_key("ops", "hf_ops_secret", Holder::Operator).await;
+    let gateway = world
+        .gateway("g", |config| {
+            set_upstreams(config, &[("a", &["large", "other"]), ("b", &["small"])]);
+            config.fallbacks = [("large".into(), vec!["small".into()])].into();
+        })
+        .await;
+    let _running = occupy(&gateway, "large").await;
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": 1})).await.headers["x-holdfast-fallback"], "small");
+    assert_eq!(gateway.chat("beta", json!({"model": "other", "max_tokens": 1})).await.status, 503);
+    rows(&gateway, "tenant=beta&kind=refusals", 1).await;
+    rows(&gateway, "tenant=acme&status=200", 1).await;
+    let activity = read(&gateway, OPERATOR, "usage/activity?tenant=acme").await;
+    assert_eq!(["/requests", "/errors", "/refusals"].map(|pointer| add_up(&activity, pointer)), [1, 0, 0]);
+}

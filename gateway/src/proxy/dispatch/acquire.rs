@@ -163,7 +163,10 @@ impl Dispatch {
         last: &Refusal,
         began: Instant,
     ) {
-        quota.count_refusal(last, &self.routed.incoming.labels);
+        // Otherwise a fallback may still answer.
+        if self.routed.candidates.is_empty() {
+            quota.count_refusal(last, &self.routed.incoming.labels);
+        }
         for candidate in full {
             let error = candidate
                 .quota_wait_ms

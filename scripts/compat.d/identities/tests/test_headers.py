@@ -65,11 +65,16 @@ def test_a_repeated_secret_does_not_reach_the_caller(bedrock, gateway):
     assert bedrock.requests[0].headers["X-Login"] == quoted
 
 
+def test_the_headers_of_an_error_do_not_repeat_the_credential(bedrock, gateway):
+    gateway.start(bedrock.upstream())
+    bedrock.fault = lambda request: Response(400, "{}", {"X-Echo": request.headers["X-Amz-Security-Token"]})
+    assert "X-Echo" not in gateway.message().headers
+
+
 def test_a_tenants_key_takes_the_place_of_the_subscription_key(bedrock, gateway):
     name = "Ocp-Apim-Subscription-Key"
     gateway.variables |= {"SHARED": new_secret("shared"), "OWN": new_secret("own")}
-    bedrock.fault = bedrock.answer
-    gateway.start(bedrock.upstream(identity=None, headers_env={name: "SHARED"}, tenant_keys={gateway.tenant: "OWN"}))
+    gateway.start(bedrock.upstream(headers_env={name: "SHARED"}, tenant_keys={gateway.tenant: "OWN"}))
     assert [gateway.message().status, gateway.message({"X-Tenant": "other"}).status] == [200, 200]
     assert [request.headers.get_all(name) for request in bedrock.requests] == [[gateway.variables[key]] for key in ["OWN", "SHARED"]]
 

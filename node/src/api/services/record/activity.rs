@@ -60,8 +60,8 @@ pub(super) async fn read_page(
 pub(super) fn is_request(row: &v1::UsageRow) -> bool {
     use UsageKind::{Estimate, OpenRun, Report, Resolution, Settlement, ShardRun};
     let is_booking = matches!(row.kind(), Settlement | Estimate | Report | Resolution | ShardRun | OpenRun);
-    // A reservation that was given up without an error, for example to wait again, is followed by another one.
-    is_booking && (has_failed(row) || !has_mark(row, "passed_on"))
+    // A request that has given up a reservation, for a fallback or to wait again, counts with its later row or its refusal.
+    is_booking && !has_mark(row, "passed_on")
 }
 
 fn is_refusal(row: &v1::UsageRow) -> bool {
