@@ -64,9 +64,20 @@ def take_down(pod: str) -> None:
     wait_until(f"{pod} is down", lambda: not is_ready(pod))
 
 
+def replace(*objects: str, grace_s: int = -1) -> None:
+    """Deletes objects that a StatefulSet creates again. With several names, kubectl's own wait can wait for a new one to end."""
+
+    def read_ids() -> set[str]:
+        return {read_object(name)["metadata"]["uid"] for name in objects}
+
+    before = read_ids()
+    run("kubectl", "delete", "--wait=false", f"--grace-period={grace_s}", *objects)
+    wait_until(f"{', '.join(objects)} are replaced", lambda: before.isdisjoint(read_ids()))
+
+
 def lose_volumes(*pods: str) -> None:
     """The pods come back with empty volumes."""
-    run("kubectl", "delete", "--grace-period=1", *(f"pvc/data-{pod}" for pod in pods), *(f"pod/{pod}" for pod in pods))
+    replace(*(f"pvc/data-{pod}" for pod in pods), *(f"pod/{pod}" for pod in pods), grace_s=1)
     wait_until("the pods start again", lambda: all(read_object(f"pod/{pod}")["status"]["phase"] == "Running" for pod in pods))
 
 

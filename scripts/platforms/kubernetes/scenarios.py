@@ -93,7 +93,7 @@ def lost_quorum_gives_callers_the_reason() -> None:
             assert refusal.status == 503 and json.loads(refusal.body)["error"]["code"] == "limiter_unavailable", refusal
             assert callers.fetch(f"{GATEWAY}/console/").status == 200
             time.sleep(1)
-        run("kubectl", "delete", "pod", *NODES[1:])
+        installation.replace(*(f"pod/{pod}" for pod in NODES[1:]))
 
 
 def update_while_a_node_is_down_keeps_the_quorum() -> None:
