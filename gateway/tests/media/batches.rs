@@ -98,6 +98,7 @@ async fn a_batch_pays_for_what_has_run_also_if_nobody_fetches_it() {
         assert_eq!(world.used(tenant, "money").await, 2 * LARGE + SMALL, "{path}");
     }
     assert_eq!(world.used("beta", "requests").await, 4);
+    crate::record::rows(&gateway, "where=marks=batch", 4).await;
     world.audit().await;
 }
 

@@ -53,6 +53,7 @@ pub(crate) enum Mark {
     Failed,
     /// The request has gone on without this reservation.
     PassedOn,
+    Batch,
 }
 
 impl Mark {
@@ -64,6 +65,7 @@ impl Mark {
             Mark::CallerLeft => "caller_left",
             Mark::Failed => "failed",
             Mark::PassedOn => "passed_on",
+            Mark::Batch => "batch",
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::proxy::stored::background::{self, WorkLocation};
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::stored::ids::BatchIds;
 use crate::proxy::usage::tally::UsageTally;
+use crate::proxy::usage::trail::Mark;
 use crate::registry::Registry;
 use crate::upstream::Upstream;
 
@@ -83,6 +84,7 @@ impl StoredCall {
             Action::Create(_) => {
                 self.background = id.as_ref().and_then(|id| WorkLocation::new(upstream, &self.uri, id));
                 tally.trail.provider_id = id.filter(|_| self.background.is_some()).unwrap_or_default();
+                tally.trail.mark(Mark::Batch);
                 // This counts only if the gateway cannot follow the batch.
                 ending = tally.record_unknown_usage();
             }

@@ -93,7 +93,8 @@ fn add_row(interval: &mut v1::ActivityInterval, row: &v1::UsageRow) {
     // The end of a lost request is only the time at which an operator or the ledger has given it up.
     let is_lost =
         row.kind() == UsageKind::Resolution || (row.kind() == UsageKind::Estimate && row.details.is_none());
-    if let Some(duration_ms) = row.duration_ms().filter(|_| !is_lost) {
+    // A batch runs for hours, and would hide the times of all other requests.
+    if let Some(duration_ms) = row.duration_ms().filter(|_| !is_lost && !has_mark(row, "batch")) {
         add_duration(interval.ran.get_or_insert_default(), duration_ms);
     }
 }
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_request_has_no_duration() {
+    fn lost_requests_and_batches_have_no_duration() {
         let mut interval = v1::ActivityInterval::default();
         for (kind, ended_at_ms) in
             [(UsageKind::Settlement, 8), (UsageKind::Estimate, 7_200_000), (UsageKind::Resolution, 9_000)]
@@ -119,7 +120,10 @@ mod tests {
                 &v1::UsageRow { kind: kind.into(), started_at_ms: 1, ended_at_ms, ..Default::default() },
             );
         }
-        assert_eq!(interval.requests, 3);
+        let mut batch = v1::UsageRow { started_at_ms: 1, ended_at_ms: 9_000, ..Default::default() };
+        batch.details.get_or_insert_default().marks.push("batch".to_owned());
+        add_row(&mut interval, &batch);
+        assert_eq!(interval.requests, 4);
         assert_eq!(interval.ran, Some(v1::Durations { count: 1, sum_ms: 7, longest_ms: 7 }));
     }
 }
