@@ -127,13 +127,15 @@ fn remove_headers(headers: &mut HeaderMap, is_removed: impl Fn(&HeaderName, &Hea
 }
 
 /// A secret as it is, and as the JSON writers of PHP, .NET and Java escape it.
-fn list_spellings(secret: &str) -> [String; 4] {
-    [
-        secret.to_owned(),
-        secret.replace('/', r"\/"),
-        secret.replace('+', r"\u002B"),
-        secret.replace('=', r"\u003d"),
-    ]
+fn list_spellings(secret: &str) -> Vec<String> {
+    let mut spellings = vec![secret.to_owned()];
+    for (char, escape) in [('/', r"\/"), ('+', r"\u002B"), ('=', r"\u003d")] {
+        if secret.contains(char) {
+            let escaped = Vec::from_iter(spellings.iter().map(|spelling| spelling.replace(char, escape)));
+            spellings.extend(escaped);
+        }
+    }
+    spellings
 }
 
 impl Upstream {

@@ -191,6 +191,8 @@ impl<'a> ConfigReader<'a> {
                 None if found.is_integer() && form.is_integer() => {
                     format!("is {}; must be between 0 and {}", describe_value(found), i64::MAX)
                 }
+                // The text may be a header with its secret.
+                _ if form.get("*").is_some() => "must be a table, such as { name = … }".to_owned(),
                 _ => format!("is {}; must be {}", describe_value(found), add_article(form.type_str())),
             },
         };

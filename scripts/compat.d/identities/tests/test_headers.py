@@ -58,7 +58,7 @@ def test_a_repeated_secret_does_not_reach_the_caller(bedrock, gateway):
     secret = gateway.variables["SECRET"] = new_secret("a/b+c")
     quoted = gateway.variables["QUOTED"] = 'user="a"'
     gateway.start(bedrock.upstream(headers_env={"X-Proxy": "SECRET", "X-Login": "QUOTED"}))
-    escaped = secret.replace("/", r"\/") + " or " + secret.replace("+", r"\u002B")
+    escaped = secret.replace("/", r"\/") + " or " + secret.replace("+", r"\u002B").replace("/", r"\/")
     bedrock.fault = lambda _: Response(400, f'{{"error": "{escaped}"}}', {"X-Proxy": secret, "X-Echo": f"got {secret}", "X-Other": "1"})
     answer = gateway.message()
     assert "… or …" in answer.text and answer.headers["X-Other"] == "1"
@@ -86,6 +86,7 @@ def test_wrong_settings_are_named_without_their_values(bedrock, gateway):
         ({"headers": {"X-Team": "a\r\nHost: b"}}, "one line"),
         ({"headers": {"X-Team": "${TEAM}"}}, "not expanded"),
         ({"headers_file": {"X-Team": "9f8hush7c6b5a4d3e2f1a0b9c8d7e6f5"}}, "not the secret itself"),
+        ({"headers": f"X-Key: {new_secret('pasted')}"}, "must be a table"),
         ({"headers": {"Host": "a"}}, "handles itself"),
         ({"headers": {"Ocp-Apim-Subscription-Key": new_secret("pasted")}}, "move it to headers_env"),
         ({"headers": {"X-Team": "a"}, "headers_env": {"x-team": "IDS_SECRET"}}, "same header as headers.X-Team"),

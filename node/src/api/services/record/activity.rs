@@ -76,6 +76,14 @@ fn has_failed(row: &v1::UsageRow) -> bool {
     row.details.as_ref().is_some_and(|details| details.status >= 400) || has_mark(row, "failed")
 }
 
+/// Whether nobody has seen the request end. Its end is then only the time at which the ledger, an operator or a restarted
+/// gateway gave it up.
+fn is_lost(row: &v1::UsageRow) -> bool {
+    let has_outcome =
+        row.details.as_ref().is_some_and(|details| details.status > 0) || has_mark(row, "caller_left");
+    row.kind() == UsageKind::Resolution || (row.kind() == UsageKind::Estimate && !has_outcome)
+}
+
 fn find_model(row: &v1::UsageRow) -> &str {
     row.details.as_ref().filter(|_| row.model.is_empty()).map_or(&row.model, |details| &details.model)
 }
@@ -90,11 +98,8 @@ fn add_row(interval: &mut v1::ActivityInterval, row: &v1::UsageRow) {
     if row.waited_ms() > 0 {
         add_duration(interval.waited.get_or_insert_default(), row.waited_ms());
     }
-    // The end of a lost request is only the time at which an operator or the ledger has given it up.
-    let is_lost =
-        row.kind() == UsageKind::Resolution || (row.kind() == UsageKind::Estimate && row.details.is_none());
     // A batch runs for hours, and would hide the times of all other requests.
-    if let Some(duration_ms) = row.duration_ms().filter(|_| !is_lost && !has_mark(row, "batch")) {
+    if let Some(duration_ms) = row.duration_ms().filter(|_| !is_lost(row) && !has_mark(row, "batch")) {
         add_duration(interval.ran.get_or_insert_default(), duration_ms);
     }
 }
@@ -117,7 +122,13 @@ mod tests {
         {
             add_row(
                 &mut interval,
-                &v1::UsageRow { kind: kind.into(), started_at_ms: 1, ended_at_ms, ..Default::default() },
+                &v1::UsageRow {
+                    kind: kind.into(),
+                    details: Some(Default::default()),
+                    started_at_ms: 1,
+                    ended_at_ms,
+                    ..Default::default()
+                },
             );
         }
         let mut batch = v1::UsageRow { started_at_ms: 1, ended_at_ms: 9_000, ..Default::default() };
