@@ -56,6 +56,10 @@ fn a_burst_under_a_low_limit_on_open_files_harms_neither_storage_nor_another_tea
     let other = home.ask(&["key", "create", "other", "--tenant", "sales"]).document()["secret"].take();
     assert!(home.log().contains("so `requests.connections_max` is 70 instead of 8192"), "{}", home.log());
 
+    // At a full port, a connection must name its caller quickly. A key's first use asks the ledger, which may take longer.
+    for key in [key.as_str(), other.as_str().unwrap()] {
+        assert_eq!(home.post(CHAT, key, &chat("gpt-5-mini", false, json!({}))).status, 200);
+    }
     let slow =
         chat("gpt-5-mini", false, json!({"stand_in_tokens": 5, "stand_in_delay_ms": 3_000})).to_string();
     let mut burst: Vec<_> = (0..150).map(|_| home.begin(CHAT, &key, &slow)).collect();
