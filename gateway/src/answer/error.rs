@@ -12,6 +12,7 @@ use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{ErrorReason, Failure, ReservationId};
 use holdfast_proto::json::{RefusedBy, object};
 use holdfast_proto::ledger::answer::{Reason, Rejection};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::{Amounts, Unit};
 use serde_json::{Map, Value};
 
@@ -82,6 +83,15 @@ pub struct ErrorAnswer {
     members: Option<Box<Map<String, Value>>>,
     /// Set if the ledger has not answered.
     pub(crate) outage: Option<OutageCause>,
+    /// Set if the cause is an ask that was refused, and is not counted yet.
+    pub(crate) refused_ask: Option<Arc<RefusedAsk>>,
+}
+
+/// What the reports on traffic need to count a refusal.
+#[derive(Debug)]
+pub(crate) struct RefusedAsk {
+    pub(crate) refusal: Refusal,
+    pub(crate) request: Request,
 }
 
 /// The refusal of a limit.
@@ -121,7 +131,13 @@ impl ErrorAnswer {
             reservation: None,
             members: None,
             outage: None,
+            refused_ask: None,
         }
+    }
+
+    pub(crate) fn with_refused_ask(mut self, refusal: Refusal, request: &Request) -> Self {
+        self.refused_ask = Some(Arc::new(RefusedAsk { refusal, request: request.clone() }));
+        self
     }
 
     /// The request is malformed.

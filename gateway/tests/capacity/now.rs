@@ -122,7 +122,7 @@ async fn a_wait_is_counted_once_and_a_refresh_gets_only_new_rows() {
     assert_eq!(sums.map(|pointer| add_up(&first, pointer)), [1, 0, 1, waited_ms, ran_ms]);
 
     assert_eq!(gateway.chat("beta", json!({"metadata": {"stand_in_status": 400}})).await.status, 400);
-    rows(&gateway, "tenant=beta&status=400", 1).await;
+    assert_eq!(rows(&gateway, "where=request_failed=1", 1).await[0]["tenant"], "beta");
     let next =
         read(&gateway, OPERATOR, &format!("usage/activity?interval=hour&by=model&after={}", first["last"]))
             .await;
@@ -183,4 +183,24 @@ async fn a_request_that_a_fallback_answers_counts_once_and_not_as_refused() {
     rows(&gateway, "tenant=acme&status=200", 1).await;
     let activity = read(&gateway, OPERATOR, "usage/activity?tenant=acme").await;
     assert_eq!(["/requests", "/errors", "/refusals"].map(|pointer| add_up(&activity, pointer)), [1, 0, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_row_of_a_refusal_names_the_quota_that_the_caller_was_told() {
+    for shape in [ONE_SLOT, ONE_SLOT_WITH_LINE] {
+        let world = World::new(&plan("", &(quota("a", shape) + &quota("b", shape) + CALLS))).await;
+        let gateway = world
+            .gateway("g", |config| {
+                set_upstreams(config, &[("a", &["large"]), ("b", &["small"])]);
+                config.fallbacks = [("large".into(), vec!["small".into()])].into();
+            })
+            .await;
+        let _running = [occupy(&gateway, "large").await, occupy(&gateway, "small").await];
+        let chat = json!({"model": "large", "messages": [{"role": "user", "content": "Hello"}]});
+        let refused =
+            gateway.post("/v1/chat/completions", &[ACME, ("x-holdfast-wait-ms", "50")], &chat).await;
+        assert!(refused.text.contains("its quota a "), "{}", refused.text);
+        let row = rows(&gateway, "kind=refusals", 1).await.remove(0);
+        assert_eq!(json!([row["limit"], row["refused"]]), json!(["a", 1]));
+    }
 }

@@ -245,6 +245,28 @@ impl UsageRow {
     pub fn waited_ms(&self) -> u64 {
         self.details.as_ref().map_or(0, |details| details.waited_ms)
     }
+
+    #[doc(hidden)]
+    pub fn has_mark(&self, mark: &str) -> bool {
+        self.details.as_ref().is_some_and(|details| details.marks.iter().any(|known| known == mark))
+    }
+
+    /// Whether this is the first booking of a request.
+    #[doc(hidden)]
+    pub fn is_request(&self) -> bool {
+        use UsageKind::{Estimate, OpenRun, Report, Resolution, Settlement, ShardRun};
+        let is_booking =
+            matches!(self.kind(), Settlement | Estimate | Report | Resolution | ShardRun | OpenRun);
+        // A request that has given up a reservation, for a fallback or to wait again, counts with its later row or its refusal.
+        is_booking && !self.has_mark("passed_on")
+    }
+
+    /// Whether it also is a request whose caller got an error, or a stream that broke off.
+    #[doc(hidden)]
+    pub fn is_failed_request(&self) -> bool {
+        self.is_request()
+            && (self.details.as_ref().is_some_and(|details| details.status >= 400) || self.has_mark("failed"))
+    }
 }
 
 fn duration(row: &UsageRow) -> Value<'static> {
@@ -362,7 +384,10 @@ pub const COLUMNS: &[Column] = &[
 ];
 
 /// Columns that only filters have, since a row shows their parts.
-const FILTER_COLUMNS: &[Column] = &[plain_column("total_ms", Number, add_up_time)];
+const FILTER_COLUMNS: &[Column] = &[
+    plain_column("total_ms", Number, add_up_time),
+    plain_column("request_failed", Number, |row| Value::Number(row.is_failed_request().into())),
+];
 
 /// A column or a label.
 #[derive(Clone, Debug)]

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use axum::http::Uri;
 use holdfast_client::SentLabels;
-use holdfast_client::admission::engine::{AdmissionWaiter, Refusal};
+use holdfast_client::admission::engine::AdmissionWaiter;
 use holdfast_proto::ledger::command;
 use tracing::Span;
 use xxhash_rust::xxh3::Xxh3Default;
@@ -56,8 +56,6 @@ pub(super) struct RoutedRequest {
     runs_anywhere: bool,
     /// Whether the request costs nothing, and so must not bring new values of labels.
     is_free: bool,
-    /// Set if the last admission was refused. That is counted only if it ends the request.
-    refused: Option<Box<(Refusal, command::Request)>>,
 }
 
 /// Parses a request, and chooses where it goes. A large body is read on another thread, so that small requests do not wait for it.
@@ -116,7 +114,6 @@ fn read_on_this_thread(
         path_min_tokens: rule.min_tokens,
         runs_anywhere,
         is_free,
-        refused: None,
     })
 }
 

@@ -127,9 +127,8 @@ impl QuotaRequest {
         find_target(candidate).describe_attempt(&self.policy, &self.route, tokens)
     }
 
-    /// Counts a refusal that the caller may get, for the reports on traffic.
-    pub(crate) fn count_refusal(&self, refusal: &Refusal, labels: &SentLabels) {
-        self.services.admission.count_refusal(refusal, &self.request, labels);
+    pub(crate) fn explain_refusal(&self, refusal: &Refusal) -> ErrorAnswer {
+        explain_quota_refusal(refusal).with_refused_ask(refusal.clone(), &self.request)
     }
 
     /// Asks the ledger once for room in the provider's quota. Returns `None` if the attempt runs uncounted, because the

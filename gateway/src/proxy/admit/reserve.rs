@@ -208,7 +208,6 @@ impl RoutedRequest {
             ..AdmitOptions::default()
         };
 
-        self.refused = None;
         let refusal = match services.admission.admit(request, labels, options).await {
             Ok(grant) => {
                 let asked = rates.as_ref().zip(rate_amount);
@@ -226,15 +225,16 @@ impl RoutedRequest {
             return Err(RefusalOrWait::Waiting(pause));
         }
         if matches!(&refusal, Refusal::Limit(failure) if failure.is_by_quota()) {
-            let error = explain_quota_refusal(&refusal);
-            self.refused = Some(Box::new((refusal, request.plain.clone())));
+            let error = explain_quota_refusal(&refusal).with_refused_ask(refusal, request);
             return Err(RefusalOrWait::Busy(error));
         }
         Box::pin(admit_despite_debt(services, (head, parsed.form), (request, labels), refusal))
             .await
             .map(|grant| (grant, None))
-            .inspect_err(|refusal| self.refused = Some(Box::new((refusal.clone(), request.plain.clone()))))
-            .map_err(|refusal| shorten::explain_refusal(services, refusal, group_request, rate_amount))
+            .map_err(|refusal| {
+                shorten::explain_refusal(services, refusal.clone(), group_request, rate_amount)
+                    .with_refused_ask(refusal, request)
+            })
             .map_err(RefusalOrWait::Refused)
     }
 
@@ -247,13 +247,6 @@ impl RoutedRequest {
         }
         if let Some(admitted) = self.candidates.find_mut(candidate) {
             admitted.is_called = true;
-        }
-    }
-
-    /// Counts the last admission for the reports on traffic, if it was refused.
-    pub(crate) fn count_refusal(&mut self) {
-        if let Some((refusal, request)) = self.refused.take().as_deref() {
-            self.store.services.admission.count_refusal(refusal, request, &self.incoming.labels);
         }
     }
 }

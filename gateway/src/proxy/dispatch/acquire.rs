@@ -163,16 +163,16 @@ impl Dispatch {
         last: &Refusal,
         began: Instant,
     ) {
-        // Otherwise a fallback may still answer.
-        if self.routed.candidates.is_empty() {
-            quota.count_refusal(last, &self.routed.incoming.labels);
-        }
         for candidate in full {
             let error = candidate
                 .quota_wait_ms
                 .into_iter()
-                .fold(explain_quota_refusal(last), ErrorAnswer::with_retry_after);
+                .fold(quota.explain_refusal(last), ErrorAnswer::with_retry_after);
             self.note_busy(candidate, error, began);
+        }
+        // Otherwise a fallback may still answer.
+        if self.routed.candidates.is_empty() {
+            self.count_refusal();
         }
     }
 

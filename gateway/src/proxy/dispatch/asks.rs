@@ -72,7 +72,7 @@ impl Dispatch {
             let pause = match self.ask_next(&mut asks).await {
                 Ok(Some(hold)) => break Some(hold),
                 Ok(None) => {
-                    self.routed.count_refusal();
+                    self.count_refusal();
                     break None;
                 }
                 Err(None) => continue,

@@ -1,10 +1,12 @@
 //! Chooses the one error that the caller gets if all candidates fail.
 
+use std::sync::Arc;
+
 use axum::http::StatusCode;
 use axum::http::header::HeaderMap;
 use bytes::Bytes;
 
-use crate::answer::ErrorAnswer;
+use crate::answer::{ErrorAnswer, RefusedAsk};
 use crate::proxy::relay::reply::{Caller, ReplyTail};
 use crate::upstream::no_slot_error;
 
@@ -12,6 +14,15 @@ use crate::upstream::no_slot_error;
 pub(super) enum ErrorReply {
     Own(ErrorAnswer),
     OfProvider { status: StatusCode, headers: HeaderMap, body: Bytes },
+}
+
+impl ErrorReply {
+    fn find_refused_ask(&self) -> Option<Arc<RefusedAsk>> {
+        match self {
+            ErrorReply::Own(error) => error.refused_ask.clone(),
+            ErrorReply::OfProvider { .. } => None,
+        }
+    }
 }
 
 /// How far a candidate has come.
@@ -53,6 +64,8 @@ pub(super) struct ErrorChoice {
     has_failure: bool,
     /// The shortest wait that a busy candidate has named, ms.
     busy_wait_ms: Option<u64>,
+    /// The last one since the last attempt.
+    refused_ask: Option<Arc<RefusedAsk>>,
 }
 
 impl ErrorChoice {
@@ -80,10 +93,12 @@ impl ErrorChoice {
 
     /// Returns whether this error is chosen.
     pub(super) fn add_attempt(&mut self, is_primary: bool, kind: ErrorKind, reply: ErrorReply) -> bool {
+        self.refused_ask = None;
         self.add(RankedError { rank: Rank { is_primary, stage: Stage::Attempt }, kind, reply })
     }
 
     fn add(&mut self, new: RankedError) -> bool {
+        self.refused_ask = new.reply.find_refused_ask().or(self.refused_ask.take());
         self.has_failure |= new.rank.stage > Stage::Admission;
         let is_better = self.best.as_ref().is_none_or(|best| {
             // If there were no further candidate, the caller would have been told to try again. The error of a further
@@ -95,6 +110,12 @@ impl ErrorChoice {
             self.best = Some(Box::new(new));
         }
         is_better
+    }
+
+    /// The refusal that has ended the request. Of several, it is the one that the caller is told.
+    pub(super) fn take_refused_ask(&mut self) -> Option<Arc<RefusedAsk>> {
+        let last = self.refused_ask.take()?;
+        Some(self.best.as_ref().and_then(|best| best.reply.find_refused_ask()).unwrap_or(last))
     }
 
     /// A retry can succeed as soon as any of the busy candidates has room.

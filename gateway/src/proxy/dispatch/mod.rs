@@ -105,6 +105,13 @@ impl Dispatch {
         }
     }
 
+    /// Call this when no candidate is left. If a refusal has ended the request, the reports on traffic count it.
+    fn count_refusal(&mut self) {
+        if let Some(ask) = self.error.take_refused_ask() {
+            self.services.admission.count_refusal(&ask.refusal, &ask.request, &self.routed.incoming.labels);
+        }
+    }
+
     /// Leaves out candidates that must not run. A refusal alone never causes a fallback.
     fn skip_refused(&mut self, group: &Group, refusal: ErrorAnswer) {
         let candidates = &mut self.routed.candidates;

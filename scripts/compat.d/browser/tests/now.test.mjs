@@ -124,6 +124,15 @@ test("a tenant's figures agree with their percentage", async () => {
   await inspect(admin, "tenant");
 });
 
+test("the overview of one tenant has its part of the line, and a count of errors leads to their rows", async () => {
+  await admin.open("overview?tenant=web", "Overview");
+  await admin.sees("1 request of this tenant in line", rates());
+  await admin.open("overview", "Overview");
+  await admin.find("link", "1 error").click();
+  await admin.find("table", "Requests").waitFor();
+  assert.equal(await admin.find("table", "Requests").locator("tbody tr").count(), 1);
+});
+
 test("a tenant sees only its own part of the line", async () => {
   const member = await Person.at(browser, up.gateway);
   await member.knocks();

@@ -152,6 +152,7 @@ test("a stream that breaks off is found by its outcome", async () => {
   const response = await fetch(`${cluster.gateway}/v1/chat/completions`, { method: "POST", headers, body });
   assert.equal(response.status, 200);
   await response.text();
+  await olga.awaits("requests?outcome=failed", "Requests", /broke off/);
   await olga.awaits("requests?outcome=failed-stream", "Requests", /broke off/);
   assert.equal(await olga.find("table", "Requests").locator("tbody tr").count(), 1);
   await inspect("a failed stream");

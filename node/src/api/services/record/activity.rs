@@ -30,7 +30,7 @@ pub(super) async fn read_page(
         let mut intervals: BTreeMap<(u64, String), v1::ActivityInterval> = BTreeMap::new();
         let mut visit = |number, bytes: &[u8]| {
             let row = read_row(bytes, number, false)?;
-            if (is_request(&row) || is_refusal(&row)) && selector.admits(&row) {
+            if (row.is_request() || is_refusal(&row)) && selector.admits(&row) {
                 let model = if by_model { find_model(&row).to_owned() } else { String::new() };
                 add_row(intervals.entry((row.at_ms - row.at_ms % interval_ms, model)).or_default(), &row);
             }
@@ -56,31 +56,15 @@ pub(super) async fn read_page(
     .await
 }
 
-/// Whether a row is the first booking of a request.
-pub(super) fn is_request(row: &v1::UsageRow) -> bool {
-    use UsageKind::{Estimate, OpenRun, Report, Resolution, Settlement, ShardRun};
-    let is_booking = matches!(row.kind(), Settlement | Estimate | Report | Resolution | ShardRun | OpenRun);
-    // A request that has given up a reservation, for a fallback or to wait again, counts with its later row or its refusal.
-    is_booking && !has_mark(row, "passed_on")
-}
-
 fn is_refusal(row: &v1::UsageRow) -> bool {
     row.kind() == UsageKind::Refusals && !row.shadow
-}
-
-fn has_mark(row: &v1::UsageRow, mark: &str) -> bool {
-    row.details.as_ref().is_some_and(|details| details.marks.iter().any(|known| known == mark))
-}
-
-fn has_failed(row: &v1::UsageRow) -> bool {
-    row.details.as_ref().is_some_and(|details| details.status >= 400) || has_mark(row, "failed")
 }
 
 /// Whether nobody has seen the request end. Its end is then only the time at which the ledger, an operator or a restarted
 /// gateway gave it up.
 fn is_lost(row: &v1::UsageRow) -> bool {
     let has_outcome =
-        row.details.as_ref().is_some_and(|details| details.status > 0) || has_mark(row, "caller_left");
+        row.details.as_ref().is_some_and(|details| details.status > 0) || row.has_mark("caller_left");
     row.kind() == UsageKind::Resolution || (row.kind() == UsageKind::Estimate && !has_outcome)
 }
 
@@ -94,12 +78,12 @@ fn add_row(interval: &mut v1::ActivityInterval, row: &v1::UsageRow) {
         return;
     }
     interval.requests += 1;
-    interval.errors += u64::from(has_failed(row));
+    interval.errors += u64::from(row.is_failed_request());
     if row.waited_ms() > 0 {
         add_duration(interval.waited.get_or_insert_default(), row.waited_ms());
     }
     // A batch runs for hours, and would hide the times of all other requests.
-    if let Some(duration_ms) = row.duration_ms().filter(|_| !is_lost(row) && !has_mark(row, "batch")) {
+    if let Some(duration_ms) = row.duration_ms().filter(|_| !is_lost(row) && !row.has_mark("batch")) {
         add_duration(interval.ran.get_or_insert_default(), duration_ms);
     }
 }

@@ -15,7 +15,6 @@ use holdfast_proto::usage::{Selector, is, read_row};
 use holdfast_proto::{Failure, v1};
 use tonic::Request;
 
-use super::activity::is_request;
 use super::reading::Selection;
 use crate::api::access::{self, Caller, Permissions};
 use crate::api::{Context, deadline, fields};
@@ -179,7 +178,7 @@ impl RateList {
             let step = reader.step(&mut scan, |number, bytes| {
                 let row = read_row(bytes, number, true)?;
                 oldest_ms = row.at_ms;
-                if is_request(&row) && selector.admits(&row) {
+                if row.is_request() && selector.admits(&row) {
                     visit(&row);
                 }
                 Ok(true)

@@ -83,6 +83,7 @@ export function overview(parameters) {
   const range = rangeOf(parameters, presetForAge("minute"));
   const rates = ratesFeed();
   const filters = filtersOf(parameters);
+  const lines = filters.tenant.length === 1 ? ratesCard(ratesFeed(filters.tenant[0]), "of this tenant") : ratesCard(rates);
   /** @type {[string, string][]} */
   const all = [["tenant", "tenant"], ["model", "model"], ["user", "user"], ["key", "key"], ...labelColumns(), ["upstream", "upstream"]];
   // After a click on a name, the plot is split by the first column that can still differ.
@@ -102,9 +103,9 @@ export function overview(parameters) {
         empty("No plan is active", "A plan has the limits. Without one, no request is admitted.", first),
       ),
     chips(filters),
-    range.interval && [activityPanel(range, filters), ratesCard(rates), snapshotNote(range)],
+    range.interval && [activityPanel(range, filters), lines, snapshotNote(range)],
     spend,
     h("div", { class: "columns three" }, forecasts(), nearLimits(rates), attentionCard()),
-    !range.interval && ratesCard(rates),
+    !range.interval && lines,
   ];
 }

@@ -45,9 +45,9 @@ const SLOW_MS = 10_000;
 /** @type {{ id: string, title: string, where: string[], needsModels?: boolean }[]} */
 const OUTCOMES = [
   { id: "", title: "any", where: [] },
-  // This lists rows that were passed on too: if no fallback was admitted, a failed request may have no other row.
-  { id: "failed", title: "failed", where: ["status>=400"], needsModels: true },
-  // Such a row has status 200, and the API has no "or" between columns.
+  { id: "failed", title: "failed", where: ["request_failed=1"], needsModels: true },
+  // If no fallback was admitted, a request counts as refused, and has only such a row.
+  { id: "failed-first", title: "failed before a fallback", where: ["status>=400", "marks=passed_on"], needsModels: true },
   { id: "failed-stream", title: "failed mid-stream", where: ["marks=failed"], needsModels: true },
   { id: "slow", title: `slow (${SLOW_MS / 1000} s or more)`, where: [`total_ms>=${SLOW_MS}`] },
   { id: "waited", title: "waited", where: ["waited_ms>=1"], needsModels: true },
