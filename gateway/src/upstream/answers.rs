@@ -1,5 +1,6 @@
 //! Reads a whole response of an upstream into memory, and fetches an upstream's list of models.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::http::header::CONTENT_TYPE;
@@ -42,25 +43,39 @@ pub(crate) async fn collect(mut body: PooledBody, config: &config::Upstream) -> 
 pub(crate) struct ListError {
     /// 0: there was no response.
     pub(super) status: u16,
-    /// It has nothing of the response's body, which may repeat a key.
+    /// It has no secret that the response repeats.
     pub(crate) problem: String,
 }
 
+/// What an upstream has answered to a test.
+pub(crate) enum TestResult {
+    Models(Vec<Value>),
+    /// It has no list, and has refused an empty chat as invalid. Only its reason shows whether something else is wrong too.
+    RefusedChat(String),
+}
+
 impl Upstream {
-    /// Tests its URL and the gateway's credential, at no cost. Returns the models that it lists.
-    pub(crate) async fn test(&self) -> Result<Vec<Value>, ListError> {
-        let without_list = match self.list_own_models().await {
-            Err(error) if matches!(error.status, 403..=405) && self.config.hosted.is_none() => error,
-            listed => return listed,
-        };
-        // Bedrock and Vertex AI have no list, and a credential may be only for chats.
-        // A provider refuses an empty chat as invalid only at the right path.
+    /// Tests its URL and the gateway's credential, at no cost.
+    pub(crate) async fn test(&self) -> Result<TestResult, ListError> {
+        match self.list_own_models().await {
+            // Bedrock and Vertex AI have no list, and a credential may be only for chats.
+            Err(error) if matches!(error.status, 403..=405) && self.config.hosted.is_none() => {
+                self.send_empty_chat(&TenantId::platform()).await.map(TestResult::RefusedChat)
+            }
+            listed => listed.map(TestResult::Models),
+        }
+    }
+
+    /// Succeeds if the upstream refuses the chat as invalid, and returns what it says.
+    async fn send_empty_chat(&self, tenant: &TenantId) -> Result<String, ListError> {
         let api = self.config.main_api();
-        let empty_chat = Bytes::from_static(b"{}");
-        match self.fetch(&make_post(api.chat_path), empty_chat, &TenantId::platform(), api).await {
-            Err(ListError { status: 400 | 422, .. }) => Ok(Vec::new()),
+        match self.fetch(&make_post(api.chat_path), Bytes::from_static(b"{}"), tenant, api).await {
+            Err(ListError { status: 400 | 422, problem }) => Ok(problem),
             Err(error) => Err(error),
-            Ok(_) => Err(without_list),
+            Ok(_) => Err(ListError {
+                status: 200,
+                problem: "it lists no models, and answers 200 to an empty chat; check its URL".to_owned(),
+            }),
         }
     }
 
@@ -81,9 +96,7 @@ impl Upstream {
                 },
             )?;
         }
-        let (mut head, ()) = Request::new(()).into_parts();
-        head.uri = Uri::from_static(api.all_models.unwrap_or(MODELS_PATH));
-        self.fetch_models(&head, &TenantId::platform(), api).await
+        self.fetch_models(&make_list_request(api), &TenantId::platform(), api).await
     }
 
     /// The models that it offers to a tenant. If it has no list, they come from its configuration.
@@ -95,10 +108,22 @@ impl Upstream {
     ) -> Result<Vec<Value>, ListError> {
         match self.fetch_models(head, tenant, api).await {
             Err(ListError { status: 404, .. }) if !self.config.models.is_empty() => {
+                // A wrong URL gives a 404 too.
+                if !self.is_without_list.load(Ordering::Relaxed) {
+                    self.send_empty_chat(tenant).await?;
+                    self.is_without_list.store(true, Ordering::Relaxed);
+                }
                 Ok(self.describe_whole_names(api))
             }
             listed => listed,
         }
+    }
+
+    /// Whether only its configuration lists this model, so that the upstream itself cannot describe it.
+    pub(crate) async fn has_unlisted_model(&self, model: &str, tenant: &TenantId, api: &Api) -> bool {
+        self.list_whole_names().any(|name| name == model)
+            && self.models(&make_list_request(api), tenant, api).await.is_ok()
+            && self.is_without_list.load(Ordering::Relaxed)
     }
 
     fn describe_whole_names(&self, api: &Api) -> Vec<Value> {
@@ -152,6 +177,10 @@ impl Upstream {
             status = answer.status().as_u16();
             match status {
                 200..300 => collect(answer.into_body(), &self.config).await,
+                400 | 422 => {
+                    let body = collect(answer.into_body(), &self.config).await?;
+                    Err(format!("it answers {status}: {}", self.quote_error(&body)))
+                }
                 401..=403 if self.identity().is_some() => {
                     Err(format!("it answers {status}; check the permissions of its identity"))
                 }
@@ -164,6 +193,12 @@ impl Upstream {
         let listed = listed.unwrap_or_else(|_| Err("it does not answer in time".to_owned()));
         listed.map_err(|problem| ListError { status, problem })
     }
+}
+
+fn make_list_request(api: &Api) -> Parts {
+    let (mut head, ()) = Request::new(()).into_parts();
+    head.uri = Uri::from_static(api.all_models.unwrap_or(MODELS_PATH));
+    head
 }
 
 fn make_post(path: &'static str) -> Parts {

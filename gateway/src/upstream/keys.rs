@@ -40,6 +40,11 @@ impl Key {
         self.0.read().current.clone()
     }
 
+    fn is_in(&self, text: &[u8]) -> bool {
+        let state = self.0.read();
+        [&state.current, &state.previous].iter().any(|key| has_secret(text, key.plain.as_bytes()))
+    }
+
     /// Reads the source again if it is a file. Returns whether the key has changed.
     fn follow(&self, source: Source<'_>) -> bool {
         let Source::File(file) = source else { return false };
@@ -89,10 +94,6 @@ impl Keys {
         }
     }
 
-    pub(super) fn has_secret_headers(&self) -> bool {
-        !self.secret_headers.is_empty()
-    }
-
     /// The own header that serves as the upstream's API key. A tenant's key takes its place, so that the tenant's account pays.
     pub(super) fn find_subscription_header(&self) -> Option<&HeaderName> {
         let mut names = self.secret_headers.iter().map(|(name, _)| name);
@@ -103,7 +104,11 @@ impl Keys {
 
     /// The key for a request of this tenant.
     pub(super) fn for_tenant(&self, tenant: &TenantId) -> Option<ApiKey> {
-        self.by_tenant.get(tenant).or(self.shared.as_ref()).map(Key::current)
+        self.find_key(tenant).map(Key::current)
+    }
+
+    fn find_key(&self, tenant: &TenantId) -> Option<&Key> {
+        self.by_tenant.get(tenant).or(self.shared.as_ref())
     }
 
     /// Whether both sets have the same current keys. Both must come from the same configuration.
@@ -126,6 +131,18 @@ fn remove_headers(headers: &mut HeaderMap, is_removed: impl Fn(&HeaderName, &Hea
     }
 }
 
+/// A header's value may be `Bearer SECRET`, and a response may repeat only the secret.
+fn list_parts(secret: &[u8]) -> impl Iterator<Item = &[u8]> {
+    [secret].into_iter().chain(memchr::memchr(b' ', secret).map(|at| &secret[at + 1..]))
+}
+
+fn has_secret(text: &[u8], secret: &[u8]) -> bool {
+    list_parts(secret).any(|part| {
+        (SECRET_KEY_BYTES_MIN..=text.len()).contains(&part.len())
+            && memchr::memmem::find(text, part).is_some()
+    })
+}
+
 /// A secret as it is, and as the JSON writers of PHP, .NET and Java escape it.
 fn list_spellings(secret: &str) -> Vec<String> {
     let mut spellings = vec![secret.to_owned()];
@@ -139,14 +156,20 @@ fn list_spellings(secret: &str) -> Vec<String> {
 }
 
 impl Upstream {
-    /// Removes the headers of a response that repeat a secret.
-    pub(super) fn remove_secret_headers(&self, headers: &mut HeaderMap) {
-        let secrets = self.list_secrets(SECRET_KEY_BYTES_MIN);
+    /// Removes the headers of a response that repeat a secret of this tenant's request.
+    pub(super) fn remove_secret_headers(&self, headers: &mut HeaderMap, tenant: &TenantId) {
+        let key = self.keys.find_key(tenant);
+        let identity_secrets = self.list_identity_secrets();
         remove_headers(headers, |name, value| {
-            let text = String::from_utf8_lossy(value.as_bytes());
-            self.keys.secret_headers.iter().any(|(own, _)| own == name)
-                || secrets.iter().any(|secret| text.contains(secret))
+            let text = value.as_bytes();
+            key.is_some_and(|key| key.is_in(text))
+                || self.keys.secret_headers.iter().any(|(own, secret)| own == name || secret.is_in(text))
+                || identity_secrets.iter().any(|secret| has_secret(text, secret.as_bytes()))
         });
+    }
+
+    fn list_identity_secrets(&self) -> Vec<String> {
+        self.identity().map(|identity| identity.list_secrets()).unwrap_or_default()
     }
 
     /// Whether requests of this tenant have an API key of their own here.
@@ -165,12 +188,9 @@ impl Upstream {
     fn list_secrets(&self, bytes_min: usize) -> Vec<String> {
         let keys: Vec<ApiKey> =
             self.keys.all().flat_map(|key| [key.current(), key.0.read().previous.clone()]).collect();
-        let mut keys: Vec<&str> =
-            keys.iter().filter_map(|key| std::str::from_utf8(key.plain.as_bytes()).ok()).collect();
-        // A header's value may be `Bearer SECRET`, and an error may repeat only the secret.
-        let without_scheme = Vec::from_iter(keys.iter().filter_map(|key| Some(key.split_once(' ')?.1)));
-        keys.extend(without_scheme);
-        let identity_secrets = self.identity().map(|identity| identity.list_secrets()).unwrap_or_default();
+        let parts = keys.iter().flat_map(|key| list_parts(key.plain.as_bytes()));
+        let mut keys: Vec<&str> = parts.filter_map(|part| std::str::from_utf8(part).ok()).collect();
+        let identity_secrets = self.list_identity_secrets();
         keys.extend(identity_secrets.iter().map(String::as_str));
         keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
         keys.into_iter().filter(|key| key.len() >= bytes_min).map(str::to_owned).collect()

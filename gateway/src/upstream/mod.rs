@@ -3,6 +3,7 @@
 
 mod answers;
 mod clouds;
+mod error_texts;
 pub(crate) mod headers;
 mod health;
 mod keys;
@@ -49,7 +50,7 @@ use crate::limits::{
 use crate::llm::Api;
 use crate::metrics::gen_ai::provider_at;
 
-pub(crate) use answers::collect;
+pub(crate) use answers::{TestResult, collect};
 pub(crate) use health::{FailureCause, Success, is_of_account};
 pub(crate) use models::{RequestedModels, keep_allowed};
 pub(crate) use outages::OutageReporter;
@@ -57,6 +58,7 @@ pub(crate) use quotas::warn_of_unused_limits;
 pub(crate) use selection::{IdSigner, MODELS_PATH, Target, UpstreamAffinity, Upstreams, model_in_path};
 pub(crate) use sharing::{Assignment, UpstreamState, order_by_weight};
 pub(crate) use slots::{FreeSlot, busy_error, no_slot_error};
+pub(crate) use unknown_operations::is_token_count;
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {
@@ -92,6 +94,8 @@ pub(crate) struct Upstream {
     assigned: AtomicU32,
     /// For each resource, such as `chat`, the form of path that has worked: the gateway's own, or that of an SDK.
     path_forms: Cache<String, Option<Sdk>>,
+    /// Set once it has shown that it works, but has no list of models.
+    is_without_list: AtomicBool,
     started: Instant,
     /// The content of `ca_file`, so that a reload notices a change.
     authorities: Option<Vec<u8>>,
@@ -167,6 +171,7 @@ impl Upstream {
             health: Arc::default(),
             waits: Waits::default(),
             path_forms: Cache::new(UPSTREAM_MODELS_LEARNED_MAX),
+            is_without_list: AtomicBool::new(config.hosted.is_some()),
             started: Instant::now(),
             authorities: std::fs::read(&config.ca_file).ok(),
             successor: OnceLock::new(),
@@ -229,9 +234,7 @@ impl Upstream {
             }
         };
         let mut response = sending.await?;
-        if self.keys.has_secret_headers() || !response.status().is_success() {
-            self.remove_secret_headers(response.headers_mut());
-        }
+        self.remove_secret_headers(response.headers_mut(), tenant);
         if unknown_operations::is_optional_path(from.uri.path()) {
             return Ok(Box::pin(unknown_operations::correct_status(response)).await);
         }

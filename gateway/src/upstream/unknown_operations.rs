@@ -11,7 +11,11 @@ use super::MODELS_PATH;
 const ERROR_BYTES_MAX: usize = 256;
 
 pub(super) fn is_optional_path(path: &str) -> bool {
-    path.starts_with(MODELS_PATH) || path.ends_with("/count_tokens") || path.ends_with("/input_tokens")
+    path.starts_with(MODELS_PATH) || is_token_count(path)
+}
+
+pub(crate) fn is_token_count(path: &str) -> bool {
+    path.ends_with("/count_tokens") || path.ends_with("/input_tokens")
 }
 
 pub(super) async fn correct_status(mut response: Response<PooledBody>) -> Response<PooledBody> {

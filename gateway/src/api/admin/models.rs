@@ -12,7 +12,7 @@ use holdfast_proto::ledger::plan::{Price, pattern_of};
 use super::call::Call;
 use super::fields::name;
 use super::problem::{Answer, Problem};
-use crate::upstream::Upstream;
+use crate::upstream::{TestResult, Upstream};
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.
@@ -81,10 +81,12 @@ documents! {
         down_since: Option<Instant> = health.down_since_ms.map(Instant),
     }
 
-    pub(super) struct UpstreamTest::of(models: Vec<String>, problem: Option<String>) {
+    pub(super) struct UpstreamTest::of(models: Vec<String>, problem: Option<String>, empty_chat: Option<String>) {
         models: Vec<String> = models,
-        /// `null`: it has listed its models
+        /// `null`: it has listed its models, or has refused an empty chat as invalid
         problem: Option<String> = problem,
+        /// What an upstream without a list of models has said to an empty chat
+        empty_chat: Option<String> = empty_chat,
     }
 }
 
@@ -166,7 +168,6 @@ pub(super) async fn upstreams(call: &Call) -> Answer<Upstreams> {
     Ok(Upstreams::of(&call.api.config.name, all))
 }
 
-/// Asks an upstream for its models, with the gateway's own key. That costs nothing.
 pub(super) async fn test(call: &Call) -> Answer<UpstreamTest> {
     let has_requested_name = |upstream: &&Arc<Upstream>| call.part.as_deref() == Some(name_of(upstream));
     let upstream = call.api.upstreams.borrow().iter().find(has_requested_name).cloned();
@@ -174,10 +175,11 @@ pub(super) async fn test(call: &Call) -> Answer<UpstreamTest> {
     let listed = upstream.test().await.map_err(|error| error.problem);
     upstream.health().test_problem = listed.as_ref().err().cloned();
     Ok(match listed {
-        Ok(models) => {
+        Ok(TestResult::Models(models)) => {
             let ids = models.iter().filter_map(|model| model["id"].as_str());
-            UpstreamTest::of(ids.map(|id| id.trim_start_matches("models/").to_owned()).collect(), None)
+            UpstreamTest::of(ids.map(|id| id.trim_start_matches("models/").to_owned()).collect(), None, None)
         }
-        Err(problem) => UpstreamTest::of(Vec::new(), Some(problem)),
+        Ok(TestResult::RefusedChat(reason)) => UpstreamTest::of(Vec::new(), None, Some(reason)),
+        Err(problem) => UpstreamTest::of(Vec::new(), Some(problem), None),
     })
 }

@@ -151,7 +151,7 @@ operations! {
 
     listModels "GET /api/admin/models" ? "named:models" = models::list, "The prices of the plan, or those that some models get";
     listUpstreams "GET /api/admin/upstreams" = models::upstreams, "The upstreams of this gateway, without their secrets";
-    testUpstream "POST /api/admin/upstreams/{upstream}/test" = models::test, "Asks an upstream for its models. Changes nothing";
+    testUpstream "POST /api/admin/upstreams/{upstream}/test" = models::test, "Asks an upstream for its models, or else sends an empty chat. Costs nothing";
 
     getCluster "GET /api/admin/cluster" = cluster::get, "The members, the leader, and each member's last audit";
     listGateways "GET /api/admin/gateways" ? "after most" = cluster::gateways, "The gateways that have registered for emergency shards";

@@ -82,7 +82,7 @@ impl Dispatch {
         {
             return RoundEnd::Failure(ReplyTail::Error(caller, error));
         }
-        if self.asks_for_list(round) {
+        if self.asks_for_list(round, &permit.candidate.upstream).await {
             return RoundEnd::Answer(Box::pin(self.answer_with_list(round, permit, caller)).await);
         }
         loop {

@@ -33,8 +33,14 @@ impl Round {
 
 impl Dispatch {
     /// Whether the gateway itself makes the response, which is a list.
-    pub(super) fn asks_for_list(&self, round: &Round) -> bool {
-        self.lists_models() || round.object_list().is_some()
+    pub(super) async fn asks_for_list(&self, round: &Round, upstream: &Upstream) -> bool {
+        if self.lists_models() || round.object_list().is_some() {
+            return true;
+        }
+        let incoming = &self.routed.incoming;
+        let Some(model) = model_in_path(incoming.head.uri.path()) else { return false };
+        incoming.head.method == Method::GET
+            && Box::pin(upstream.has_unlisted_model(&model, &incoming.request.tenant, incoming.api)).await
     }
 
     pub(super) async fn answer_with_list(

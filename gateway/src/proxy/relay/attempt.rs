@@ -34,7 +34,7 @@ use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::Services;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::tally::UsageTally;
-use crate::upstream::{AcceptedFields, NoAnswer, Upstream, collect};
+use crate::upstream::{AcceptedFields, NoAnswer, Upstream, collect, is_token_count};
 
 /// What one attempt uses of its request.
 pub(crate) struct Relay<'a> {
@@ -332,8 +332,9 @@ impl Relay<'_> {
     /// Whether another candidate may take the request that `upstream` has refused with this status and body.
     fn may_succeed_elsewhere(&self, status: StatusCode, body: &[u8], upstream: &Upstream) -> bool {
         let error = ProviderError::parse(body);
-        // A further upstream may lack a model that the first choice has.
-        (status == StatusCode::NOT_FOUND && self.position.is_spare_upstream)
+        // A further upstream may lack a model that the first choice has. Any upstream may lack token counts.
+        (status == StatusCode::NOT_FOUND
+            && (self.position.is_spare_upstream || is_token_count(self.head.uri.path())))
             || self.position.is_spare_model
             || (status == StatusCode::FORBIDDEN && error.fault(Some(status)) == Fault::Forbidden)
             || error.is_among(&upstream.config.failover_errors, status)

@@ -3,17 +3,15 @@
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use bytes::Bytes;
-use holdfast_config::{Suspects, cut_secrets};
 use holdfast_https::{Pieces, PooledBody};
 use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
-use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
 use crate::answer::ErrorAnswer;
 use crate::large_work::run_blocking_if_large;
-use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT, SECRET_KEY_BYTES_MIN};
-use crate::llm::{AccountError, ProviderError, parse_abridged, without_account_ids};
+use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_TIMEOUT, SECRET_KEY_BYTES_MIN};
+use crate::llm::{AccountError, ProviderError, without_account_ids};
 use crate::upstream::Upstream;
 
 /// What the caller reads instead of an error about the platform's account.
@@ -42,7 +40,7 @@ pub(super) fn detect_account_error(error_body: &[u8], head: &Parts, sent: &Piece
 
 /// Logs the status and the message of an error.
 pub(super) fn log(status: StatusCode, body: &[u8], upstream: &Upstream) {
-    let said = format_for_log(&message(body), upstream);
+    let said = upstream.quote_error(body);
     let upstream = upstream.label();
     let status = status.as_u16();
     tracing::warn!(upstream, status, said, "the upstream refused a request or failed");
@@ -50,8 +48,7 @@ pub(super) fn log(status: StatusCode, body: &[u8], upstream: &Upstream) {
 
 /// The message of an error, without anything that may be a key or the name of an account.
 pub(crate) fn reason(error: &ProviderError, upstream: &Upstream) -> String {
-    String::from_utf8_lossy(&without_account_ids(format_for_log(&message(&error.said), upstream).into()))
-        .into_owned()
+    String::from_utf8_lossy(&without_account_ids(upstream.quote_error(&error.said).into())).into_owned()
 }
 
 /// An error that the caller gets as it is, except for the gateway's key, which a provider may repeat.
@@ -71,33 +68,6 @@ pub(crate) async fn read_beginning(mut body: PooledBody) -> Vec<u8> {
     read
 }
 
-/// The object that describes the error. Some providers put it into a list.
-fn error_of(body: &[u8]) -> Option<Value> {
-    let document: Value = parse_abridged(body)?;
-    let document = document.get(0).unwrap_or(&document);
-    Some(document.get("error").unwrap_or(document).clone())
-}
-
-/// The message of an error, or the text of the body if it has none.
-fn message(body: &[u8]) -> String {
-    let error = error_of(body).unwrap_or_default();
-    let text =
-        error.as_str().or_else(|| error.get("message")?.as_str()).or_else(|| error.get("detail")?.as_str());
-    let body = &body[..body.len().min(REFUSAL_BYTES_MAX)];
-    text.map_or_else(|| String::from_utf8_lossy(body).into_owned(), str::to_owned)
-}
-
-/// The text for the log: bounded, and without anything that may be a key.
-fn format_for_log(text: &str, upstream: &Upstream) -> String {
-    let text = upstream.without_key(text, 1);
-    let hidden = cut_secrets(&text, Suspects::RandomWords);
-    let mut shown: String = hidden.chars().take(REFUSAL_CHARS_MAX).collect();
-    if shown.len() < hidden.len() {
-        shown.push('…');
-    }
-    shown
-}
-
 /// How long the upstream asks to wait, ms. A date in the past counts as absent.
 pub(super) fn wait_ms(headers: &HeaderMap) -> Option<u64> {
     let number = |name: &str| {
@@ -113,54 +83,4 @@ pub(super) fn wait_ms(headers: &HeaderMap) -> Option<u64> {
         number("retry-after-ms").or_else(|| Some(number("retry-after").or_else(until_date)? * 1_000.0))?;
     // A number that is too large becomes the largest one.
     Some(ms.ceil() as u64)
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use rand::{RngExt, SeedableRng};
-    use rand_chacha::ChaCha8Rng;
-
-    use super::*;
-    use crate::config;
-
-    fn upstream() -> Upstream {
-        Upstream::new(0, &config::Upstream::default()).unwrap()
-    }
-
-    #[test]
-    fn the_log_has_the_message_and_no_key() {
-        let said = |body: &str| format_for_log(&message(body.as_bytes()), &upstream());
-        assert_eq!(
-            said(r#"{"error":{"message":"The model gpt-4o-mini-2024-07-18 is gone"}}"#),
-            "The model gpt-4o-mini-2024-07-18 is gone"
-        );
-        assert_eq!(said(r#"[{"error":{"message":"in a list","code":429}}]"#), "in a list");
-        assert_eq!(said(r#"{"error":"a word"}"#), "a word");
-        assert_eq!(said(r#"{"detail":"Not Found"}"#), "Not Found");
-        assert_eq!(said("<h1>Bad Gateway</h1>"), "<h1>Bad Gateway</h1>");
-        assert_eq!(said(""), "");
-        let wrong_key = r#"{"error":{"message":"Incorrect API key provided: sk-pr***ab12, see https://a.example/account/api-keys"}}"#;
-        assert_eq!(said(wrong_key), "Incorrect API key provided: …, see https://a.example/account/api-keys");
-        assert_eq!(said(&"long ".repeat(1_000)).chars().count(), REFUSAL_CHARS_MAX + 1);
-    }
-
-    #[test]
-    fn no_random_key_is_shown() {
-        const KEY: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-        let upstream = upstream();
-        for seed in 0..2_000 {
-            let mut random = ChaCha8Rng::seed_from_u64(seed);
-            let length = random.random_range(20..80_usize);
-            let mut key: String =
-                (0..length).map(|_| char::from(KEY[random.random_range(0..KEY.len())])).collect();
-            key.push_str("00");
-            let around = ["", " ", "\"", "'", ": ", "é", "(", "Bearer "];
-            let (before, after) =
-                (around[random.random_range(0..8_usize)], around[random.random_range(0..7_usize)]);
-            let shown = format_for_log(&format!("wrong key{before} {key}{after}"), &upstream);
-            assert!(!shown.contains(&key[..8]), "seed {seed}: {shown}");
-            assert!(shown.starts_with("wrong key"), "seed {seed}: {shown}");
-        }
-    }
 }

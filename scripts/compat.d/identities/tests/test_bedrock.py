@@ -108,13 +108,35 @@ def test_a_denied_model_keeps_no_other_request_from_bedrock(bedrock, gateway):
 def test_an_unknown_operation_is_no_answer_and_costs_nothing(bedrock, gateway):
     bedrock.fault = lambda _: json_response(UNKNOWN_OPERATION)
     gateway.start(bedrock.upstream(models=["claude-*", "titan"]) | {"dialect": "both"})
-    assert '"id":"titan"' in gateway.ask("/v1/models").text
+    assert gateway.ask("/v1/models").status == 502
     assert gateway.ask("/v1/messages/count_tokens", {"model": "claude-haiku-4-5", **PROMPT}, VERSION).status == 404
     assert gateway.ask("/v1/models/claude-haiku-4-5").status == 404
     assert [gateway.message().status, gateway.message(stream=True).status] == [502, 502]
     assert gateway.ask("/v1/embeddings", {"model": "titan", "input": "Hello"}).status == 502
     assert gateway.booked_micros() == 0
     assert "check its URL" in gateway.test_upstream("cloud")
+
+
+def test_without_a_list_the_configuration_describes_models_and_the_test_shows_the_reason(bedrock, gateway):
+    def answer(request):
+        if request.method == "GET":
+            return json_response(UNKNOWN_OPERATION)
+        return json_response({"message": f"Missing header beside {request.headers['X-Amz-Security-Token']}"}, 400)
+
+    bedrock.fault = answer
+    gateway.start(bedrock.upstream(models=["claude-*", "titan"]) | {"dialect": "both"})
+    for path in ["/v1/models/titan", "/v1/models"]:
+        assert '"id":"titan"' in gateway.ask(path).text
+    assert "400: Missing header beside …" in send(gateway.url, "/api/admin/upstreams/cloud/test", "").text
+
+
+def test_a_token_count_goes_to_an_upstream_that_has_one(bedrock, cloud, gateway):
+    _, spare = cloud(AwsInstance)
+    bedrock.fault = lambda _: json_response(UNKNOWN_OPERATION)
+    spare.fault = lambda _: json_response({"input_tokens": 7})
+    gateway.start(bedrock.upstream(), spare.upstream(name="spare"))
+    assert gateway.ask("/v1/messages/count_tokens", {"model": "claude-haiku-4-5", **PROMPT}, VERSION).status == 200
+    assert gateway.booked_micros() == 0
 
 
 def test_a_failure_of_the_model_goes_to_the_next_upstream(bedrock, cloud, gateway):

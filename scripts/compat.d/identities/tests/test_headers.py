@@ -3,6 +3,7 @@
 import pytest
 import tenants
 from aws_sources import AwsEnvironment
+from gateways import PROMPT, VERSION
 from mocks import Response, json_response, new_secret
 
 PROJECT = "X-Amzn-Bedrock-ProjectIdentifier"
@@ -65,10 +66,18 @@ def test_a_repeated_secret_does_not_reach_the_caller(bedrock, gateway):
     assert bedrock.requests[0].headers["X-Login"] == quoted
 
 
-def test_the_headers_of_an_error_do_not_repeat_the_credential(bedrock, gateway):
-    gateway.start(bedrock.upstream())
-    bedrock.fault = lambda request: Response(400, "{}", {"X-Echo": request.headers["X-Amz-Security-Token"]})
-    assert "X-Echo" not in gateway.message().headers
+@pytest.mark.parametrize("status", [200, 400])
+def test_the_headers_of_a_response_do_not_repeat_the_credential(bedrock, gateway, status):
+    def repeat(request):
+        secret = request.headers["X-Amz-Security-Token"] or request.headers["X-Api-Key"]
+        return Response(status, '{"input_tokens": 7}', {"Content-Type": "application/json", "X-Echo": f"got {secret}", "X-Other": "1"})
+
+    bedrock.respond = repeat
+    gateway.variables["OWN"] = new_secret("own")
+    gateway.start(bedrock.upstream(tenant_keys={"own": "OWN"}))
+    for tenant in ["own", "other"]:
+        headers = gateway.ask("/v1/messages/count_tokens", {"model": "claude-haiku-4-5", **PROMPT}, VERSION | {"X-Tenant": tenant}).headers
+        assert "X-Other" in headers and "X-Echo" not in headers
 
 
 def test_a_tenants_key_takes_the_place_of_the_subscription_key(bedrock, gateway):

@@ -1071,6 +1071,7 @@ export type Upstream = {
 };
 
 export type UpstreamTest = {
+  empty_chat: string | null;
   models: Array<string>;
   problem: string | null;
 };

@@ -17,7 +17,7 @@ import { priceFigure } from "../parts/money.js";
 import { snippet } from "../parts/snippet.js";
 import { table } from "../parts/table.js";
 import { count, counted, percent, price } from "../text/amounts.js";
-import { legible, name, sentence } from "../text/names.js";
+import { escapeControls, legible, name, sentence } from "../text/names.js";
 import { duration, time } from "../text/times.js";
 import { exact } from "../text/units.js";
 
@@ -59,10 +59,14 @@ function explainUpstreams() {
 function testUpstream(upstream) {
   const result = loaded(async () => {
     /** @type {UpstreamTest} */
-    const { models, problem } = await send("POST", `upstreams/${encodeURIComponent(upstream)}/test`);
+    const { models, problem, empty_chat } = await send("POST", `upstreams/${encodeURIComponent(upstream)}/test`);
     // The result changes the upstream's health.
     refresh();
-    if (problem) return callout("bad", sentence(problem));
+    if (problem) return callout("bad", sentence(escapeControls(problem)));
+    if (empty_chat) {
+      const advice = "That is expected if it misses the model or the messages. For any other reason, check its settings.";
+      return callout("", h("b", {}, "It answers. It has no list of models, so it got an empty chat."), h("span", {}, sentence(escapeControls(empty_chat))), h("span", {}, advice));
+    }
     if (models.length === 0) return callout("good", h("b", {}, "It answers."), h("span", {}, "It lists no models."));
     const some = joined([...models.slice(0, LISTED_MAX).map(name), models.length > LISTED_MAX && "…"], ", ");
     return callout("good", h("b", {}, `It answers, and lists ${counted(models.length, "model")}.`), h("span", {}, some));
@@ -121,7 +125,7 @@ async function upstreamTable() {
     { title: "Latency", kind: "number minor", cell: latencyCell },
     may("testUpstream") && { title: "Actions", kind: "tools", cell: (one) => rowButton("Test", legible(one.name), () => testUpstream(one.name)) },
   ]);
-  const about = "Latency is the median time to a stream’s first content, or to a whole answer. A test asks for the list of models, and costs nothing.";
+  const about = "Latency is the median time to a stream’s first content, or to a whole answer. A test runs no model, and costs nothing.";
   return [rows, h("small", {}, "The last 15 minutes, as the gateway ", name(gateway), " sees them. ", about)];
 }
 
