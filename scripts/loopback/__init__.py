@@ -96,11 +96,13 @@ class Cluster:
     def follower(self) -> int:
         return self.leader() % 3 + 1
 
-    def metric(self, node: int, name: str) -> float:
-        """The sum over all labels."""
+    def metric(self, node: int, name: str, **labels: str) -> float:
+        """The sum of the series that have these labels."""
         without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with without_proxy.open(f"http://{self.addresses[node]['http']}/metrics", timeout=PATIENCE_S) as page:
             lines = page.read().decode().splitlines()
+        for label, value in labels.items():
+            lines = [line for line in lines if f'{label}="{value}"' in line]
         return sum(float(line.split()[-1]) for line in lines if line.startswith((f"{name} ", f"{name}{{")))
 
     def wait_until_applied(self, node: int, index: float) -> None:
