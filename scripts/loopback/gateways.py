@@ -9,15 +9,19 @@ from . import PATIENCE_S, Cluster, Failed, free_addresses
 
 
 class Gateways:
-    """Three gateways of Holdfast. Each setting is KEY=VALUE. `stack` ends them."""
+    """Gateways of Holdfast. Each setting is KEY=VALUE. `stack` ends them."""
 
-    def __init__(self, cluster: Cluster, upstream: str, settings: list[str], stack: contextlib.ExitStack) -> None:
+    def __init__(self, cluster: Cluster, upstream: str, settings: list[str], stack: contextlib.ExitStack, count: int = 3) -> None:
         self.cluster, self.upstream, self.settings, self.stack = cluster, upstream, settings, stack
-        self.addresses = list(free_addresses(3))
+        self.addresses = list(free_addresses(count))
         self.processes = [self.start(address) for address in self.addresses]
 
+    def name(self, address: str) -> str:
+        """The name of a gateway, and of its data directory."""
+        return f"gateway-{address.rpartition(':')[2]}"
+
     def start(self, address: str) -> subprocess.Popen[str]:
-        name = f"gateway-{address.rpartition(':')[2]}"
+        name = self.name(address)
         keys = [f"name={name}", f"data_dir={self.cluster.folder / name}", *self.settings]
         endpoints = ",".join(self.cluster.addresses[node]["client"] for node in self.cluster.nodes)
         words = ["gateway", "--listen", address, "--upstream", self.upstream, "--endpoints", endpoints]
