@@ -22,7 +22,7 @@ STEPS = {
     Resource.MEMORY: 4 * MIB,  # two huge pages
     Resource.FILES: 8,  # connections of running requests, and idle ones in pools
     Resource.THREADS: 4,  # the runtime's threads for blocking work
-    Resource.DISK: MIB,  # a segment of the log
+    Resource.DISK: 2 * MIB,  # a segment of the log, and as much for snapshots and backups, whose size follows the load
 }
 
 
