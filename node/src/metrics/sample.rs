@@ -223,7 +223,7 @@ impl SampleEncoder<'_> {
             sample.shards_open,
         )?;
         self.gauge("accounts", "Accounts of the book", sample.accounts)?;
-        self.gauge("lineages_in_debt", "Lineages in debt", sample.in_debt)?;
+        self.gauge("lineages_in_debt", "Lineages of budgets in debt", sample.in_debt)?;
         self.gauge("frozen", "Frozen subjects", sample.frozen)?;
         self.gauge("disputes", "Disputes that wait for an operator", sample.disputes)
     }

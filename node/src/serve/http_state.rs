@@ -139,7 +139,7 @@ impl StatusSource for NodeStatusSource {
             ],
             remembered: counts.remembered + counts.tombstones,
             accounts: counts.accounts,
-            in_debt: counts.indebted,
+            in_debt: self.cx.node.replica().read(|book| book.count_indebted_budgets()),
             frozen: counts.frozen,
             disputes: counts.disputes,
             unknown_age_ms_max,

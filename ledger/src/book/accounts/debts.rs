@@ -8,7 +8,7 @@ use crate::book::Book;
 use crate::exact::Exact;
 use crate::limits::WAKES_PER_ENTRY_MAX;
 use crate::query::DrainDebt;
-use crate::record::Lineage;
+use crate::record::{LimitKind, Lineage};
 
 /// What a lineage owed when it was last updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +18,7 @@ struct LineageDebt {
     /// The generation that the debt belongs to.
     generation: u64,
     debt: u128,
+    is_budget: bool,
 }
 
 /// The sums of debt. They can be rebuilt from the lineages.
@@ -29,6 +30,8 @@ pub(crate) struct Debts {
     limits: BTreeMap<u32, DrainDebt>,
     /// By generation and tag of the limit.
     generations: BTreeMap<(u64, u32), DrainDebt>,
+    /// How many of the lineages are no rates.
+    budgets: u64,
 }
 
 fn add<K: Ord>(sums: &mut BTreeMap<K, DrainDebt>, key: K, debt: u128) {
@@ -50,7 +53,12 @@ impl Debts {
     /// Updates what a lineage owes. `row`: `None` once it is dropped.
     pub(crate) fn set(&mut self, row_index: u32, tag: u32, row: Option<&Lineage>) {
         let row = row.filter(|row| row.debt > 0);
-        let after = row.map(|row| LineageDebt { tag, generation: row.debt_generation, debt: row.debt });
+        let after = row.map(|row| LineageDebt {
+            tag,
+            generation: row.debt_generation,
+            debt: row.debt,
+            is_budget: row.kind != LimitKind::Bucket,
+        });
         let before = match after {
             Some(after) => self.lineages.insert(row_index, after),
             None => self.lineages.remove(&row_index),
@@ -58,11 +66,13 @@ impl Debts {
         if before == after {
             return;
         }
-        if let Some(LineageDebt { tag, generation, debt }) = before {
+        if let Some(LineageDebt { tag, generation, debt, is_budget }) = before {
+            self.budgets.decrease(u64::from(is_budget));
             subtract(&mut self.limits, tag, debt);
             subtract(&mut self.generations, (generation, tag), debt);
         }
-        if let Some(LineageDebt { tag, generation, debt }) = after {
+        if let Some(LineageDebt { tag, generation, debt, is_budget }) = after {
+            self.budgets.increase(u64::from(is_budget));
             add(&mut self.limits, tag, debt);
             add(&mut self.generations, (generation, tag), debt);
         }
@@ -85,6 +95,11 @@ impl Debts {
 }
 
 impl Book {
+    /// The lineages in debt, without rates and providers' quotas. Their debt is normal, and their refill repays it.
+    pub fn count_indebted_budgets(&self) -> u64 {
+        self.derived.debts.budgets
+    }
+
     /// Every lineage in debt.
     pub(crate) fn indebted_lineages(&self) -> impl Iterator<Item = &Lineage> {
         self.derived.debts.lineages.keys().map(|row_index| self.lineages.get(*row_index))
@@ -97,8 +112,8 @@ impl Book {
             fresh.set(row_index, self.lineages.tag(row_index), Some(row));
         }
         let kept = &self.derived.debts;
-        (&fresh.lineages, &fresh.limits, &fresh.generations)
-            == (&kept.lineages, &kept.limits, &kept.generations)
+        (&fresh.lineages, &fresh.limits, &fresh.generations, fresh.budgets)
+            == (&kept.lineages, &kept.limits, &kept.generations, kept.budgets)
     }
 }
 
@@ -112,6 +127,24 @@ mod tests {
     use crate::command::{Command, RollBack};
     use crate::exact::ExactSum;
     use crate::record::Lane;
+
+    #[test]
+    fn the_debt_of_a_rate_is_no_debt_of_a_budget() {
+        let mut crowd = Crowd::new(0);
+        crowd.done(&[plan_with(999)]);
+        let id = crowd.reserve(0, 10);
+        crowd.done(&[start(id), settle(id, 1_000)]);
+        assert_eq!(crowd.book.count_indebted_budgets(), 1);
+
+        let mut row = crowd.book.indebted_lineages().next().unwrap().clone();
+        let mut debts = Debts::default();
+        debts.set(0, 0, Some(&row));
+        row.kind = LimitKind::Bucket;
+        debts.set(1, 1, Some(&row));
+        assert_eq!(debts.budgets, 1);
+        debts.set(0, 0, None);
+        assert_eq!(debts.budgets, 0);
+    }
 
     /// First a few users overspend. Then so many overspend that the book uses the sums instead of reading each lineage. Both
     /// methods give the same figures.
