@@ -1,15 +1,11 @@
 //! Finds where a request refers to objects that a provider has stored earlier, such as files. The gateway
 //! must check that these objects belong to the caller, and cannot measure how much they add to the prompt.
 
-use memchr::memmem;
 use serde_json::Value;
 
 use super::Api;
-use super::body::{Body, KeyPath};
+use super::body::{Body, FILE_IDS, KeyPath};
 use super::json::{elements, find_members, members};
-
-/// The keys of the ids of files. Providers keep adding fields for them, so they count anywhere.
-const FILE_IDS: [&str; 2] = ["file_id", "file_ids"];
 
 /// Keys whose values only the caller reads, or that repeat what an earlier answer has cited. A provider opens no file for them.
 const UNREAD: [&str; 10] = [
@@ -110,18 +106,8 @@ impl Body {
         &mut self,
         mut change: impl FnMut(&str) -> Result<Option<Value>, E>,
     ) -> Result<bool, E> {
-        // A quick search avoids parsing most prompts again. A key may also be written with escapes, and those of the
-        // characters in `file_id` begin with `\u005` or `\u006`.
-        let may_have_file_id = |text: &str| {
-            ["file_id", "\\u005", "\\u006"]
-                .iter()
-                .any(|part| memmem::find(text.as_bytes(), part.as_bytes()).is_some())
-        };
         let mut changed = Vec::new();
-        for field in self
-            .fields()
-            .filter(|field| FILE_IDS.contains(field) || self.raw(field).is_some_and(may_have_file_id))
-        {
+        for field in self.fields().filter(|field| self.may_have_file_id(field)) {
             let ids = |visit: &mut dyn FnMut(_)| {
                 self.walk(field, |member| _ = FILE_IDS.contains(&member.key).then(|| visit(member.value)));
             };

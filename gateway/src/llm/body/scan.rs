@@ -10,6 +10,9 @@ use super::strings;
 use crate::limits::BODY_FIELDS_MAX;
 use crate::llm::size::{MEDIA_TYPE_FIELD, ObjectSize, Size};
 
+/// The keys whose values are ids of files.
+pub(crate) const FILE_IDS: [&str; 2] = ["file_id", "file_ids"];
+
 /// Levels of lists and objects in a field. serde_json measures up to 127.
 const DEPTH_MAX: usize = 100;
 
@@ -25,6 +28,8 @@ const MEMBERS_MAX: usize = 1 << 16;
 pub(super) struct Outline {
     /// Its size as a part of a prompt.
     pub(super) size: Size,
+    /// Whether an object at any depth has one of the keys [`FILE_IDS`].
+    pub(super) has_file_id: bool,
     /// The members of the value if it is an object, or of the objects in it if it is a list. `None`: not known.
     members: Option<Vec<Member>>,
 }
@@ -73,6 +78,7 @@ struct Scan<'a> {
     /// Its members so far.
     members: Option<Vec<Member>>,
     members_left: usize,
+    has_file_id: bool,
 }
 
 /// Where a value is in the outlined one.
@@ -85,7 +91,7 @@ struct Level {
 
 impl<'a> Scan<'a> {
     fn new(text: &'a str) -> Self {
-        Scan { text, at: 0, start: 0, members: None, members_left: MEMBERS_MAX }
+        Scan { text, at: 0, start: 0, members: None, members_left: MEMBERS_MAX, has_file_id: false }
     }
 
     fn read_with_outline(&mut self) -> Option<(&'a str, Outline)> {
@@ -93,7 +99,14 @@ impl<'a> Scan<'a> {
         self.start = self.at;
         self.members = Some(Vec::new());
         let size = self.value("", Level { depth: 0, is_outer: true })?;
-        Some((&self.text[self.start..self.at], Outline { size, members: self.members.take() }))
+        Some((
+            &self.text[self.start..self.at],
+            Outline {
+                size,
+                has_file_id: std::mem::take(&mut self.has_file_id),
+                members: self.members.take(),
+            },
+        ))
     }
 
     /// Reads the value of the member `name`, or an item of a list if `name` is empty.
@@ -126,6 +139,7 @@ impl<'a> Scan<'a> {
             scan.peek()?;
             let name_start = scan.at + 1;
             let name = scan.name()?;
+            scan.has_file_id |= FILE_IDS.contains(&name.as_ref());
             let first = scan.peek()?;
             let start = scan.at;
             let inner = scan.value(&name, Level { is_outer: false, ..level })?;

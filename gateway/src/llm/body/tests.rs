@@ -290,3 +290,14 @@ fn a_large_value_is_sent_from_where_it_has_arrived() {
     assert_eq!((&pieces[0][..], &pieces[2][..]), (&br#"{"messages":"#[..], &br#","model":"c"}"#[..]));
     assert!(arrived.as_ptr_range().contains(&pieces[1].as_ptr()));
 }
+
+#[test]
+fn only_a_key_can_be_the_id_of_a_file() {
+    let text =
+        r#"{"a":[{"b":{"file\u005fid":"x"}}],"c":[{"text":"file_id"}],"d":{"file_ids":[]},"file_id":"x"}"#;
+    let body = Body::from_bytes(text.into()).unwrap();
+    assert_eq!(
+        ["a", "c", "d", "file_id"].map(|field| body.may_have_file_id(field)),
+        [true, false, true, true]
+    );
+}
