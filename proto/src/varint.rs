@@ -1,5 +1,5 @@
-//! Protobuf's numbers for the messages that are written by hand. Most keys, lengths and amounts take one byte, and that case is
-//! inlined.
+//! Protobuf's numbers for the messages that are written by hand. Most keys, lengths and amounts take one or two bytes, and
+//! writing these is inlined.
 //!
 //! A *varint* stores 7 bits of a number in each byte, lowest bits first. The top bit is set in all bytes but the last.
 
@@ -8,7 +8,11 @@ const MORE: u64 = 0x8080_8080_8080_8080;
 
 #[inline]
 pub(crate) fn push_varint(out: &mut Vec<u8>, value: u64) {
-    if value < 0x80 { out.push(value as u8) } else { push_long(out, value) }
+    match value {
+        ..0x80 => out.push(value as u8),
+        0x80..0x4000 => out.extend_from_slice(&[value as u8 | 0x80, (value >> 7) as u8]),
+        _ => push_long(out, value),
+    }
 }
 
 /// Writes the key of a field, and its number or length.

@@ -241,7 +241,12 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     pub(crate) fn voters(&self) -> Vec<NodeId> {
-        self.membership().map(|m| m.voter_ids().collect()).unwrap_or_default()
+        let Some(membership) = self.membership() else { return Vec::new() };
+        // Each entry's stamp needs this, and openraft's `voter_ids` builds three sets.
+        let mut voters: Vec<NodeId> = membership.get_joint_config().iter().flatten().copied().collect();
+        voters.sort_unstable();
+        voters.dedup();
+        voters
     }
 
     /// What this node tells the others about the members' acknowledgements.

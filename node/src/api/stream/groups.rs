@@ -1,6 +1,7 @@
 //! Splits the commands of one stream message into groups. Each group is proposed to Raft as a whole, so its commands
 //! have similar deadlines and fit into one log entry.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use holdfast_ledger::ids::OperationId;
@@ -32,6 +33,8 @@ pub(super) struct PendingAnswer {
 
 pub(super) struct CommandGroup {
     pub(crate) deadline: Instant,
+    /// The deadlines of the commands that may join.
+    near: RangeInclusive<Instant>,
     /// Whether the book will probably refuse these commands. The node then checks them first, and refuses them without
     /// a log entry.
     pub(super) suspect: bool,
@@ -50,7 +53,14 @@ impl PendingAnswer {
 
 impl CommandGroup {
     fn new(deadline: Instant, suspect: bool, room: usize) -> Self {
-        CommandGroup { deadline, suspect, commands: Vec::new(), pending_answers: Vec::new(), room }
+        CommandGroup {
+            deadline,
+            near: deadline..=deadline,
+            suspect,
+            commands: Vec::new(),
+            pending_answers: Vec::new(),
+            room,
+        }
     }
 
     /// Whether later commands must go into another group.
@@ -58,6 +68,7 @@ impl CommandGroup {
         self.room == 0
     }
 
+    #[inline]
     pub(crate) fn add(&mut self, head: Head, command: Command, hidden: Option<OriginalId>) {
         let Head { correlation, deadline_ms: _, want, start, by, labels: _, details: _, options: _ } = head;
         self.pending_answers.push(PendingAnswer {
@@ -71,7 +82,12 @@ impl CommandGroup {
             hidden,
         });
         self.room = self.room.saturating_sub(command.cost());
-        self.commands.push(command.sent_by(by.as_ref()));
+        // A command is large, and `sent_by` would copy it twice.
+        if by.is_none() {
+            self.commands.push(command);
+        } else {
+            self.commands.push(command.sent_by(by.as_ref()));
+        }
     }
 
     /// Separates the commands that the applied book may refuse, so that the others need not wait for that check.
@@ -104,21 +120,25 @@ pub(super) fn group_for(
     at: Instant,
     cost_max: usize,
 ) -> &mut CommandGroup {
-    let left = |at: Instant| at.saturating_duration_since(now);
-    // Two deadlines are near if they differ by at most a fraction of the shorter remaining time, plus 1 ms.
-    let near = |group: &CommandGroup| {
-        let shorter = left(group.deadline.min(at));
-        let longer = left(group.deadline.max(at));
-        longer - shorter <= shorter / DEADLINE_GROUP_FRACTION + Duration::from_millis(1)
-    };
-    let found = groups.iter().position(|group| !group.is_full() && (group.deadline == at || near(group)));
+    let found = groups.iter().position(|group| !group.is_full() && group.near.contains(&at));
     let index = found.unwrap_or_else(|| {
         groups.push(CommandGroup::new(at, false, cost_max));
         groups.len() - 1
     });
     let group = &mut groups[index];
-    group.deadline = group.deadline.min(at);
+    if found.is_none() || at < group.deadline {
+        group.deadline = at;
+        group.near = find_near_deadlines(now, at);
+    }
     group
+}
+
+/// Two deadlines are near if they differ by at most a fraction of the shorter remaining time, plus about 1 ms.
+fn find_near_deadlines(now: Instant, at: Instant) -> RangeInclusive<Instant> {
+    let left = at.saturating_duration_since(now);
+    let rounding = Duration::from_millis(1);
+    let earliest = at - (left / (DEADLINE_GROUP_FRACTION + 1) + rounding).min(left);
+    earliest..=at + left / DEADLINE_GROUP_FRACTION + rounding
 }
 
 #[cfg(test)]
