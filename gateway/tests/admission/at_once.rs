@@ -102,13 +102,15 @@ async fn a_request_takes_an_id_that_the_journal_has_already_and_an_unused_one_co
     };
     let spare = async || {
         let ids = written(&world);
-        ids.iter().rfind(|id| ids.iter().filter(|other| other == id).count() == 1).cloned()
+        let unused = ids.iter().filter(|id| ids.iter().filter(|other| other == id).count() == 1);
+        Some(Vec::from_iter(unused.cloned())).filter(|unused| !unused.is_empty())
     };
     chat().await;
-    eventually("a request has the id of the spare", async || {
-        let spare = eventually("the journal has a spare", spare).await;
+    eventually("a request has the id of one of several spares", async || {
+        let spares = eventually("the journal has a spare", spare).await;
         chat().await;
-        (written(&world).iter().filter(|id| **id == spare).count() == 2).then_some(())
+        let records = written(&world).iter().filter(|id| spares.contains(id)).count();
+        (spares.len() > 2 && records == spares.len() + 1).then_some(())
     })
     .await;
     eventually("the journal has a spare", spare).await;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
+use holdfast_client::admission::engine::limits::SPARE_OPERATIONS_MAX;
 use holdfast_client::{Amounts, Unit};
 use holdfast_gateway::{Gateway, OperationReceipts};
 use serde_json::json;
@@ -55,9 +56,9 @@ async fn after_a_crash_the_journal_ends_what_ran() {
     assert!(used >= 20 * 100, "their usage is not known, so the held amounts count: {used}");
     // All of them were unknown for less than ten minutes, and the metric shows it.
     let unknown = |count| format!("holdfast_gateway_unknown_seconds_bucket{{le=\"512\"}} {count}\n");
-    eventually("all are counted as reconciled, and perhaps the spare operation", async || {
+    eventually("all are counted as reconciled, and perhaps the spare operations", async || {
         let metrics = entry.get("/metrics", &[]).await.text;
-        (metrics.contains(&unknown(20)) || metrics.contains(&unknown(21))).then_some(())
+        (20..=20 + SPARE_OPERATIONS_MAX).any(|count| metrics.contains(&unknown(count))).then_some(())
     })
     .await;
     world.audit().await;

@@ -62,6 +62,9 @@ pub const UNUSED_ENDINGS_MAX: usize = 256;
 /// this must be far below the age at which the ledger refuses an id.
 pub(crate) const SPARE_OPERATION_AGE_MAX: Duration = Duration::from_secs(2);
 
+/// The most operations that are written to the journal in advance. After a crash, each costs a few calls of the ledger.
+pub const SPARE_OPERATIONS_MAX: usize = 16;
+
 /// How long a removal waits for other changes to be written with it.
 pub const JOURNAL_FORGET_DELAY: Duration = Duration::from_millis(100);
 

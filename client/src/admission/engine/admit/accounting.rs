@@ -184,7 +184,7 @@ impl Accounting {
         // These tasks watch `stop` themselves, so that they can finish their work.
         self.spawn(Arc::clone(&self.breaker).watch(stop()).boxed());
         self.spawn(Arc::clone(&self.operations).reconcile(stop()).boxed());
-        self.spawn(Arc::clone(&self.operations).keep_spare(self.name.clone(), stop()).boxed());
+        self.spawn(Arc::clone(&self.operations).keep_spares(self.name.clone(), stop()).boxed());
         self.spawn(Arc::clone(&self.shards).keep_ready(stop()).boxed());
         self.spawn(Arc::clone(&self.reports).run(stop()).boxed());
         self.spawn(Arc::clone(&self.runs).run(stop()).boxed());

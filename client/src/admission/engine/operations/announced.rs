@@ -38,10 +38,10 @@ impl Operations {
         is_journal_fast_enough && self.giving_up.load(Ordering::Relaxed) < UNUSED_ENDINGS_MAX
     }
 
-    /// Takes the spare operation, which was written to the journal in advance, or writes a new one. `None`: there is no
+    /// Takes a spare operation, which was written to the journal in advance, or writes a new one. `None`: there is no
     /// operation, so no reserve may be sent.
     pub async fn announce(self: &Arc<Self>, gateway: &str) -> Option<AnnouncedOperation> {
-        let spare = self.spare.take();
+        let spare = self.spares.take();
         let is_written = spare.is_some();
         let (id, name) = spare.or_else(|| self.new_operation(gateway))?;
         let entry = self.track(id, Record::new(&name, None));

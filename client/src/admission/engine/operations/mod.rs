@@ -36,7 +36,7 @@ pub use background::SharedEnd;
 
 use record::{Record, StoredEnd};
 use records::OperationRecords;
-use spare::SpareOperation;
+use spare::SpareOperations;
 
 use crate::admission::engine::journal::{Entry, Journal, JournalError};
 use crate::admission::engine::limits::{END_DEADLINE, RENEWALS_PER_DEADLINE, SETTLE_TIMEOUT};
@@ -103,7 +103,7 @@ pub struct Operations {
     /// The number of tasks that end announced operations which did not run.
     giving_up: AtomicUsize,
     /// An operation that is written to the journal in advance, so that the next request need not wait for the disk.
-    spare: SpareOperation,
+    spares: SpareOperations,
     reports: Arc<Reports>,
     /// An outside source for usage that the gateway could not measure. Its answer is called a receipt.
     receipts: Arc<dyn OperationReceipts>,
@@ -163,7 +163,7 @@ impl Operations {
             journal: OperationRecords(journal),
             left: Arc::new(Mutex::new(left)),
             giving_up: AtomicUsize::new(0),
-            spare: SpareOperation::default(),
+            spares: SpareOperations::default(),
             receipts: Arc::clone(&settings.receipts),
             reports,
             tasks,

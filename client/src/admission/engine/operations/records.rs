@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::record::Record;
 use crate::ReservationId;
-use crate::admission::engine::journal::{Entry, Journal, JournalError, PendingSync, Space};
+use crate::admission::engine::journal::{Change, Entry, Journal, JournalError, PendingSync, Space};
 
 pub(super) struct OperationRecords(pub(super) Arc<Journal>);
 
@@ -21,6 +21,12 @@ impl OperationRecords {
         record: &Record,
     ) -> Result<PendingSync<'_>, JournalError> {
         self.0.begin_put(Space::OPERATIONS, &encode_key(id), record.encode().map_err(JournalError)?).await
+    }
+
+    /// Queues a record. It is on disk after the journal's next flush.
+    pub(super) async fn queue_put(&self, id: ReservationId, record: &Record) -> Result<(), JournalError> {
+        let change = Change::put(Space::OPERATIONS, &encode_key(id), record.encode().map_err(JournalError)?)?;
+        self.0.change([Some(change), None]).await
     }
 
     /// Writes a record in the background, best effort. After a crash the journal may have the record before.

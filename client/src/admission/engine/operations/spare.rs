@@ -1,37 +1,49 @@
-//! Keeps one *spare* operation written to the journal in advance. Every operation must be on disk before it starts, so
-//! the request that takes the spare one does not wait for a disk sync.
+//! Keeps *spare* operations written to the journal in advance. Every operation must be on disk before it starts, so
+//! a request that takes a spare one does not wait for a disk sync. If requests come often, one sync writes several spares.
 //!
 //! The first record of an operation has only an id and a name, which do not depend on the request. After a crash, the reconciler
-//! closes the spare id, as it does with every announced id whose reserve was not sent.
+//! closes each spare id, as it does with every announced id whose reserve was not sent.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_proto::ledger::ids::OperationId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Operations;
 use super::record::Record;
 use crate::ReservationId;
-use crate::admission::engine::limits::SPARE_OPERATION_AGE_MAX;
+use crate::admission::engine::limits::{SPARE_OPERATION_AGE_MAX, SPARE_OPERATIONS_MAX};
 use crate::admission::engine::settings::operation_id;
 
 #[derive(Default)]
-pub(super) struct SpareOperation {
-    /// The spare operation, once its record is synced to disk.
-    ready: Mutex<Option<(ReservationId, OperationId)>>,
-    /// Wakes `keep_spare` when it should write a spare operation.
+pub(super) struct SpareOperations {
+    /// Those whose records are synced to disk. The lowest id is last, so that later requests get higher ids.
+    ready: Mutex<Vec<(ReservationId, OperationId)>>,
+    /// Wakes `keep_spares` when it should write spare operations.
     on_wanted: Notify,
-    /// Wakes `keep_spare` when a request has taken the spare operation.
-    on_taken: Notify,
+    /// Wakes `keep_spares` when a request has taken the last one.
+    on_used_up: Notify,
 }
 
-impl SpareOperation {
+impl SpareOperations {
     pub(super) fn take(&self) -> Option<(ReservationId, OperationId)> {
-        self.ready.lock().take().inspect(|_| self.on_taken.notify_one())
+        let mut ready = self.ready.lock();
+        let spare = ready.pop()?;
+        if ready.is_empty() {
+            self.on_used_up.notify_one();
+        }
+        Some(spare)
     }
+}
+
+/// How many spares to write, after `count` of them have lasted for this long. They should be used up well before they are too old.
+fn choose_next_count(count: usize, lasted: Duration) -> usize {
+    let next = if lasted < SPARE_OPERATION_AGE_MAX / 4 { count * 2 } else { count / 2 };
+    next.clamp(1, SPARE_OPERATIONS_MAX)
 }
 
 impl Operations {
@@ -43,21 +55,63 @@ impl Operations {
 
     /// Asks for a spare operation for the next request.
     pub(crate) fn request_spare(&self) {
-        self.spare.on_wanted.notify_one();
+        if self.spares.ready.lock().is_empty() {
+            self.spares.on_wanted.notify_one();
+        }
     }
 
-    /// Writes a spare operation whenever one is wanted, until `stop` is cancelled. Removes one that no request takes in time.
-    pub(crate) async fn keep_spare(self: Arc<Self>, gateway: String, stop: CancellationToken) {
-        while stop.run_until_cancelled(self.spare.on_wanted.notified()).await.is_some() {
-            let Some((id, name)) = self.new_operation(&gateway) else { return };
-            if self.journal.put(id, &Record::new(&name, None)).await.is_err() {
-                return;
+    /// Writes spare operations whenever one is wanted, until `stop` is cancelled. Removes those that no request takes in time.
+    pub(crate) async fn keep_spares(self: Arc<Self>, gateway: String, stop: CancellationToken) {
+        let mut count = 1;
+        while stop.run_until_cancelled(self.spares.on_wanted.notified()).await.is_some() {
+            let Some(written) = self.write_spares(&gateway, count).await else { return };
+            *self.spares.ready.lock() = written;
+            let began = Instant::now();
+            stop.run_until_cancelled(timeout(SPARE_OPERATION_AGE_MAX, self.spares.on_used_up.notified()))
+                .await;
+
+            let unused = std::mem::take(&mut *self.spares.ready.lock());
+            // Requests still come, only less often.
+            if (1..count).contains(&unused.len()) {
+                self.request_spare();
             }
-            *self.spare.ready.lock() = Some((id, name));
-            stop.run_until_cancelled(timeout(SPARE_OPERATION_AGE_MAX, self.spare.on_taken.notified())).await;
-            if self.spare.ready.lock().take().is_some() {
+            for (id, _) in unused {
                 self.journal.forget(id).await;
             }
+            count = choose_next_count(count, began.elapsed());
+        }
+    }
+
+    /// Returns when all are synced to disk. `None` if the journal has failed or is closed.
+    async fn write_spares(&self, gateway: &str, count: usize) -> Option<Vec<(ReservationId, OperationId)>> {
+        let mut spares = Vec::with_capacity(count);
+        for _ in 0..count {
+            let (id, name) = self.new_operation(gateway)?;
+            self.journal.queue_put(id, &Record::new(&name, None)).await.ok()?;
+            spares.push((id, name));
+        }
+        self.journal.0.flush().await.ok()?;
+        spares.sort_unstable_by_key(|(id, _)| std::cmp::Reverse(*id));
+        Some(spares)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steady_requests_use_up_their_spares_in_time() {
+        for (pause_ms, most) in
+            [(1, SPARE_OPERATIONS_MAX), (33, SPARE_OPERATIONS_MAX), (200, 4), (499, 2), (1_900, 1)]
+        {
+            let mut counts = vec![1];
+            for round in 0..10 {
+                let lasted = Duration::from_millis(pause_ms * counts[round] as u64);
+                assert!(lasted < SPARE_OPERATION_AGE_MAX, "{pause_ms} ms: {counts:?}");
+                counts.push(choose_next_count(counts[round], lasted));
+            }
+            assert_eq!(counts.iter().max(), Some(&most), "{pause_ms} ms");
         }
     }
 }
