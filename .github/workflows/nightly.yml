@@ -44,6 +44,19 @@ jobs:
       - run: rustup default 1.95
       - run: scripts/mutants --gateway
 
+  instructions:
+    runs-on: ubuntu-latest
+    timeout-minutes: 150
+    # The stored counts depend on the compiler and on the C library.
+    container:
+      image: rust:1.95-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v5
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get update && apt-get install --yes --no-install-recommends python3 valgrind
+      - run: scripts/instructions/count --check --rounds 3
+
   platforms:
     strategy:
       fail-fast: false
