@@ -10,6 +10,7 @@ use axum::http::HeaderValue;
 use axum::http::header::CONNECTION;
 use holdfast_ceiling::{Seat, Seats};
 use holdfast_tls::{Acceptor, Connection, Incoming};
+use holdfast_wake_relay::relay_wakes;
 use hyper::Request;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -133,7 +134,7 @@ impl Listener {
             // This buffer holds the headers. hyper requires at least 8 192 bytes.
             .max_buf_size(header_limit.max(8_192))
             .serve_connection(TokioIo::new(stream), service);
-        let connection = connections.watch(connection);
+        let connection = relay_wakes(Box::pin(connections.watch(connection)));
         tokio::spawn(async move {
             tokio::select! {
                 biased;

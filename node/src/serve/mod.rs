@@ -338,7 +338,8 @@ fn stop_raft(raft: RaftThread) {
 fn client_runtime() -> Result<Runtime, Fatal> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(cores.clamp(1, CLIENT_THREADS_MAX))
+        // Raft's thread needs a core. A worker that shares it adds no throughput, and is woken for nearly each call.
+        .worker_threads((cores - 1).clamp(1, CLIENT_THREADS_MAX))
         .thread_name("holdfast-clients")
         .enable_all()
         .build()

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use holdfast_wake_relay::relay_wakes;
 use hyper::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
@@ -19,6 +20,16 @@ use tower::Service;
 use crate::accept::Incoming;
 use crate::connect::Connector;
 use crate::names::Resolver;
+
+/// Runs the tasks of a channel so that sending a message wakes no second thread.
+#[derive(Clone, Copy, Debug)]
+pub struct ChannelExecutor;
+
+impl hyper::rt::Executor<BoxFuture<'static, ()>> for ChannelExecutor {
+    fn execute(&self, task: BoxFuture<'static, ()>) {
+        tokio::spawn(relay_wakes(task));
+    }
+}
 
 /// Connects to `endpoint`. Without a connector, the connection has no TLS.
 ///

@@ -191,6 +191,7 @@ impl Dialer {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.address))
             .map_err(|error| unreachable_failure(format!("{:?} is not an address: {error}", self.address)))?;
         Ok(endpoint
+            .executor(holdfast_tls::grpc::ChannelExecutor)
             .connect_timeout(self.connecting.timeout)
             .http2_max_header_list_size(HEADER_BYTES_MAX)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
