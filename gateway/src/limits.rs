@@ -205,6 +205,9 @@ pub const AGENT_TOKENS_MIN: u64 = 1_024;
 /// How long an agent is told to wait while other requests hold the rest of its budget, ms.
 pub const AGENT_HELD_PAUSE_MS: u64 = 5_000;
 
+/// How long the gateway remembers whether an upstream has a list of models.
+pub(crate) const LIST_CHECK_AGE_MAX: Duration = Duration::from_secs(60);
+
 /// How long the gateway waits for the list of models of one of several upstreams.
 pub const MODELS_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -15,7 +15,7 @@ use crate::output::{Rows, group_digits};
 
 /// The columns that describe the request as a whole. Each is shown once, with its value from the newest row that has
 /// one.
-const FACTS: [&str; 21] = [
+const FACTS: [&str; 22] = [
     "id",
     "tenant",
     "user",
@@ -30,6 +30,7 @@ const FACTS: [&str; 21] = [
     "status",
     "marks",
     "waited_ms",
+    "ran_ms",
     "trace_id",
     "gateway",
     "shard",

@@ -1,7 +1,6 @@
 //! Reads a whole response of an upstream into memory, and fetches an upstream's list of models.
 
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
@@ -13,10 +12,10 @@ use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use serde_json::Value;
 
-use super::{MODELS_PATH, NoAnswer, Upstream};
+use super::{MODELS_PATH, NoAnswer, Upstream, may_lack_path};
 use crate::config;
 use crate::lazy_timeout::lazy_timeout;
-use crate::limits::{MODEL_LIST_VALUES_MAX, MODELS_TIMEOUT};
+use crate::limits::{LIST_CHECK_AGE_MAX, MODEL_LIST_VALUES_MAX, MODELS_TIMEOUT};
 use crate::llm::{AbridgedDocument, Api, vertex};
 
 /// Reads a whole body, within its limits.
@@ -47,6 +46,13 @@ pub(crate) struct ListError {
     pub(crate) problem: String,
 }
 
+/// Whether an upstream that works had a list of models when it was last asked.
+#[derive(Clone, Copy)]
+pub(super) struct ListCheck {
+    at: Instant,
+    has_list: bool,
+}
+
 /// What an upstream has answered to a test.
 pub(crate) enum TestResult {
     Models(Vec<Value>),
@@ -58,8 +64,7 @@ impl Upstream {
     /// Tests its URL and the gateway's credential, at no cost.
     pub(crate) async fn test(&self) -> Result<TestResult, ListError> {
         match self.list_own_models().await {
-            // Bedrock and Vertex AI have no list, and a credential may be only for chats.
-            Err(error) if matches!(error.status, 403..=405) && self.config.hosted.is_none() => {
+            Err(error) if may_lack_path(error.status) && self.config.hosted.is_none() => {
                 self.send_empty_chat(&TenantId::platform()).await.map(TestResult::RefusedChat)
             }
             listed => listed.map(TestResult::Models),
@@ -92,6 +97,9 @@ impl Upstream {
                         status,
                         problem: "it answers, but a test needs a whole name in its `models`".to_owned(),
                     },
+                    (Some(model), 404) => {
+                        ListError { status: 404, problem: format!("{}, and the name {model}", error.problem) }
+                    }
                     _ => error,
                 },
             )?;
@@ -107,23 +115,38 @@ impl Upstream {
         api: &Api,
     ) -> Result<Vec<Value>, ListError> {
         match self.fetch_models(head, tenant, api).await {
-            Err(ListError { status: 404, .. }) if !self.config.models.is_empty() => {
-                // A wrong URL gives a 404 too.
-                if !self.is_without_list.load(Ordering::Relaxed) {
+            Ok(models) => {
+                self.note_list(self.config.hosted.is_none());
+                Ok(models)
+            }
+            Err(error) if may_lack_path(error.status) && !self.config.models.is_empty() => {
+                // A wrong URL or credential gives such a status too.
+                if self.has_list() != Some(false) {
                     self.send_empty_chat(tenant).await?;
-                    self.is_without_list.store(true, Ordering::Relaxed);
+                    self.note_list(false);
                 }
                 Ok(self.describe_whole_names(api))
             }
-            listed => listed,
+            Err(error) => Err(error),
         }
+    }
+
+    fn note_list(&self, has_list: bool) {
+        *self.list_check.lock() = Some(ListCheck { at: Instant::now(), has_list });
+    }
+
+    fn has_list(&self) -> Option<bool> {
+        self.list_check
+            .lock()
+            .filter(|check| check.at.elapsed() < LIST_CHECK_AGE_MAX)
+            .map(|check| check.has_list)
     }
 
     /// Whether only its configuration lists this model, so that the upstream itself cannot describe it.
     pub(crate) async fn has_unlisted_model(&self, model: &str, tenant: &TenantId, api: &Api) -> bool {
         self.list_whole_names().any(|name| name == model)
-            && self.models(&make_list_request(api), tenant, api).await.is_ok()
-            && self.is_without_list.load(Ordering::Relaxed)
+            && (self.has_list().is_some() || self.models(&make_list_request(api), tenant, api).await.is_ok())
+            && self.has_list() == Some(false)
     }
 
     fn describe_whole_names(&self, api: &Api) -> Vec<Value> {
@@ -185,7 +208,10 @@ impl Upstream {
                     Err(format!("it answers {status}; check the permissions of its identity"))
                 }
                 401..=403 => Err(format!("it answers {status}; check its API key and its account")),
-                404 => Err("it answers 404; check its URL, unless it has no list of models".to_owned()),
+                404 if head.method == Method::GET => {
+                    Err("it answers 404; check its URL, unless it has no list of models".to_owned())
+                }
+                404 => Err("it answers 404; check its URL".to_owned()),
                 _ => Err(format!("it answers {status}")),
             }
         };

@@ -88,6 +88,7 @@ impl FailureCause {
             ("broken_off", _) | (_, 0) => "its responses break off".to_owned(),
             ("refused", 403) => "it answers 403; check the permissions of its key or identity".to_owned(),
             ("refused", status) => format!("it answers {status}; check its API key and its account"),
+            (_, 404) => "it answers 404; check its URL".to_owned(),
             (_, 200..300) => "its responses have no answer".to_owned(),
             (_, status) => format!("it answers {status}"),
         }

@@ -40,9 +40,9 @@ impl Key {
         self.0.read().current.clone()
     }
 
-    fn is_in(&self, text: &[u8]) -> bool {
+    fn is_in(&self, name: &HeaderName, value: &HeaderValue) -> bool {
         let state = self.0.read();
-        [&state.current, &state.previous].iter().any(|key| has_secret(text, key.plain.as_bytes()))
+        [&state.current, &state.previous].iter().any(|key| has_secret(name, value, key.plain.as_bytes()))
     }
 
     /// Reads the source again if it is a file. Returns whether the key has changed.
@@ -136,10 +136,10 @@ fn list_parts(secret: &[u8]) -> impl Iterator<Item = &[u8]> {
     [secret].into_iter().chain(memchr::memchr(b' ', secret).map(|at| &secret[at + 1..]))
 }
 
-fn has_secret(text: &[u8], secret: &[u8]) -> bool {
-    list_parts(secret).any(|part| {
-        (SECRET_KEY_BYTES_MIN..=text.len()).contains(&part.len())
-            && memchr::memmem::find(text, part).is_some()
+fn has_secret(name: &HeaderName, value: &HeaderValue, secret: &[u8]) -> bool {
+    list_parts(secret).filter(|part| part.len() >= SECRET_KEY_BYTES_MIN).any(|part| {
+        (part.len() <= value.len() && memchr::memmem::find(value.as_bytes(), part).is_some())
+            || name.as_str().as_bytes().windows(part.len()).any(|window| window.eq_ignore_ascii_case(part))
     })
 }
 
@@ -161,10 +161,13 @@ impl Upstream {
         let key = self.keys.find_key(tenant);
         let identity_secrets = self.list_identity_secrets();
         remove_headers(headers, |name, value| {
-            let text = value.as_bytes();
-            key.is_some_and(|key| key.is_in(text))
-                || self.keys.secret_headers.iter().any(|(own, secret)| own == name || secret.is_in(text))
-                || identity_secrets.iter().any(|secret| has_secret(text, secret.as_bytes()))
+            key.is_some_and(|key| key.is_in(name, value))
+                || self
+                    .keys
+                    .secret_headers
+                    .iter()
+                    .any(|(own, secret)| own == name || secret.is_in(name, value))
+                || identity_secrets.iter().any(|secret| has_secret(name, value, secret.as_bytes()))
         });
     }
 

@@ -37,6 +37,7 @@ use holdfast_proto::ledger::plan::Match;
 use parking_lot::{Mutex, MutexGuard};
 use quick_cache::sync::Cache;
 
+use self::answers::ListCheck;
 use self::clouds::SignIn;
 use self::headers::{address, for_upstream};
 use self::health::Health;
@@ -58,7 +59,7 @@ pub(crate) use quotas::warn_of_unused_limits;
 pub(crate) use selection::{IdSigner, MODELS_PATH, Target, UpstreamAffinity, Upstreams, model_in_path};
 pub(crate) use sharing::{Assignment, UpstreamState, order_by_weight};
 pub(crate) use slots::{FreeSlot, busy_error, no_slot_error};
-pub(crate) use unknown_operations::is_token_count;
+pub(crate) use unknown_operations::{is_optional_call, may_lack_path};
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {
@@ -94,8 +95,7 @@ pub(crate) struct Upstream {
     assigned: AtomicU32,
     /// For each resource, such as `chat`, the form of path that has worked: the gateway's own, or that of an SDK.
     path_forms: Cache<String, Option<Sdk>>,
-    /// Set once it has shown that it works, but has no list of models.
-    is_without_list: AtomicBool,
+    list_check: Mutex<Option<ListCheck>>,
     started: Instant,
     /// The content of `ca_file`, so that a reload notices a change.
     authorities: Option<Vec<u8>>,
@@ -171,7 +171,7 @@ impl Upstream {
             health: Arc::default(),
             waits: Waits::default(),
             path_forms: Cache::new(UPSTREAM_MODELS_LEARNED_MAX),
-            is_without_list: AtomicBool::new(config.hosted.is_some()),
+            list_check: Mutex::default(),
             started: Instant::now(),
             authorities: std::fs::read(&config.ca_file).ok(),
             successor: OnceLock::new(),
@@ -235,7 +235,7 @@ impl Upstream {
         };
         let mut response = sending.await?;
         self.remove_secret_headers(response.headers_mut(), tenant);
-        if unknown_operations::is_optional_path(from.uri.path()) {
+        if is_optional_call(from) {
             return Ok(Box::pin(unknown_operations::correct_status(response)).await);
         }
         Ok(response)

@@ -1,7 +1,8 @@
 //! Bedrock may answer a path that it does not have with status 200 and an error in the body. For lists of models and token
 //! counts, which many providers lack, that is an ordinary 404.
 
-use axum::http::{Response, StatusCode};
+use axum::http::request::Parts;
+use axum::http::{Method, Response, StatusCode};
 use holdfast_https::PooledBody;
 use serde_json::Value;
 
@@ -10,12 +11,17 @@ use super::MODELS_PATH;
 /// The error is shorter than this.
 const ERROR_BYTES_MAX: usize = 256;
 
-pub(super) fn is_optional_path(path: &str) -> bool {
-    path.starts_with(MODELS_PATH) || is_token_count(path)
+/// Whether a request is about models or counts tokens.
+pub(crate) fn is_optional_call(head: &Parts) -> bool {
+    let path = head.uri.path();
+    (path.starts_with(MODELS_PATH) && head.method == Method::GET)
+        || path.ends_with("/count_tokens")
+        || path.ends_with("/input_tokens")
 }
 
-pub(crate) fn is_token_count(path: &str) -> bool {
-    path.ends_with("/count_tokens") || path.ends_with("/input_tokens")
+/// Whether a status can mean that the upstream lacks such a path, or that the credential is only for chats.
+pub(crate) fn may_lack_path(status: u16) -> bool {
+    matches!(status, 403..=405 | 501)
 }
 
 pub(super) async fn correct_status(mut response: Response<PooledBody>) -> Response<PooledBody> {

@@ -26,7 +26,7 @@ async fn start_with_spare(world: &World, provider: &FailingProvider) -> RunningG
 }
 
 /// The model `large` is only at this provider. Its fallback `small` is at `b`.
-fn set_fallback(config: &mut GatewayConfig, provider: &FailingProvider) {
+pub fn set_fallback(config: &mut GatewayConfig, provider: &FailingProvider) {
     set_upstreams(config, &[("a", &["large"]), ("b", &["small"])]);
     config.upstreams[0].url.clone_from(&provider.url);
     config.fallbacks.insert("large".into(), vec!["small".into()]);

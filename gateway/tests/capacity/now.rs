@@ -4,8 +4,10 @@ use holdfast_client::Request;
 use holdfast_proto::ledger::credential::Holder;
 use serde_json::{Value, json};
 
+use super::failover::set_fallback;
 use super::lines::{
-    ACME, CALLS, ONE_SLOT, ONE_SLOT_WITH_LINE, PendingChat, SLOT, occupy, quota, set_upstreams, until_waiting,
+    ACME, CALLS, FailingProvider, ONE_SLOT, ONE_SLOT_WITH_LINE, PendingChat, SLOT, occupy, quota,
+    set_upstreams, until_waiting,
 };
 use crate::cluster::eventually;
 use crate::record::rows;
@@ -113,7 +115,7 @@ async fn a_wait_is_counted_once_and_a_refresh_gets_only_new_rows() {
     running.release().await.unwrap();
     chat.expect_status(200).await;
     let row = rows(&gateway, "kind=settlement", 1).await.remove(0);
-    let [waited_ms, ran_ms] = ["waited_ms", "duration_ms"].map(|name| row[name].as_u64().unwrap());
+    let [waited_ms, ran_ms] = ["waited_ms", "ran_ms"].map(|name| row[name].as_u64().unwrap());
     rows(&gateway, &format!("where=total_ms={}", waited_ms + ran_ms), 1).await;
     rows(&gateway, "kind=refusals", 1).await;
 
@@ -203,4 +205,79 @@ async fn the_row_of_a_refusal_names_the_quota_that_the_caller_was_told() {
         let row = rows(&gateway, "kind=refusals", 1).await.remove(0);
         assert_eq!(json!([row["limit"], row["refused"]]), json!(["a", 1]));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_before_a_full_fallback_is_shown_and_the_request_counts_once() {
+    // A 504 is charged, so its row is that of the request.
+    for (status, expected) in [(500, [0, 0, 1, 1]), (504, [1, 1, 0, 0])] {
+        let world = World::new(&plan("", &(quota("b", ONE_SLOT_WITH_LINE) + CALLS))).await;
+        world.set_key("ops", "hf_ops_secret", Holder::Operator).await;
+        let provider = FailingProvider::start(status).await;
+        provider.fail();
+        let gateway = world.gateway("g", |config| set_fallback(config, &provider)).await;
+        let _running = occupy(&gateway, "small").await;
+        PendingChat::send(&gateway, &[ACME, ("x-holdfast-wait-ms", "300")], json!({}))
+            .expect_status(502)
+            .await;
+        let later = [("x-tenant", "beta"), ("x-holdfast-wait-ms", "0")];
+        PendingChat::send(&gateway, &later, json!({"model": "small"})).expect_status(503).await;
+        rows(&gateway, "tenant=beta&kind=refusals", 1).await;
+        let row = rows(&gateway, &format!("tenant=acme&status={status}"), 1).await.remove(0);
+        if status == 504 {
+            assert_eq!(row["ran_ms"], row["attempts"][0]["duration_ms"], "the wait is no running time");
+        }
+        eventually("the request counts once", async || {
+            let activity = read(&gateway, OPERATOR, "usage/activity?tenant=acme").await;
+            let sums = ["/requests", "/errors", "/refusals", "/failed_before_fallback"];
+            (sums.map(|pointer| add_up(&activity, pointer)) == expected).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_quota_does_not_delay_the_retry_at_a_fallback_that_has_failed() {
+    let hourly = "unit: requests, bucket: { amount: 1, per: 1h }";
+    let world = World::new(&plan("", &(quota("b", hourly) + CALLS))).await;
+    let provider = FailingProvider::start(500).await;
+    provider.fail();
+    let gateway = world
+        .gateway("g", |config| {
+            set_fallback(config, &provider);
+            config.fallbacks = [("small".into(), vec!["large".into()])].into();
+        })
+        .await;
+    let chat = json!({"model": "small", "max_tokens": 1});
+    assert_eq!(gateway.chat("acme", chat.clone()).await.status, 200);
+    let refused = gateway.chat("acme", chat).await;
+    assert_eq!(refused.status, 503);
+    assert_eq!(refused.headers["retry-after"], "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_running_time_includes_the_attempt_before_a_fallback() {
+    let world = World::new(&plan("", CALLS)).await;
+    let provider = FailingProvider::start(500).await;
+    let gateway = world
+        .gateway("g", |config| {
+            set_fallback(config, &provider);
+            config.upstreams[0].first_byte_ms = 500;
+        })
+        .await;
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": 1})).await.status, 200);
+    rows(&gateway, "status=200&where=total_ms%3E=500&where=ran_ms%3E=500", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_lost_with_its_gateway_has_failed() {
+    let world = World::new(&plan("", CALLS)).await;
+    let config = world.config("g", |_| {});
+    let gateway = world.serve(config.clone(), None).await.unwrap();
+    let _running = occupy(&gateway, "large").await;
+    drop(gateway);
+    let gateway = eventually("the journal is free", async || world.serve(config.clone(), None).await).await;
+    let row = rows(&gateway, "kind=estimate", 1).await.remove(0);
+    assert_eq!(json!([row["marks"], row["gateway"], row["ran_ms"]]), json!(["lost", "g", null]));
+    rows(&gateway, "where=request_failed=1", 1).await;
 }

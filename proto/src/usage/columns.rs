@@ -234,10 +234,28 @@ fn count_unpriced_fees(details: &v1::UsageDetails) -> Value<'_> {
 }
 
 impl UsageRow {
-    /// How long the request has run, if its start and its end are known.
-    #[doc(hidden)]
-    pub fn duration_ms(&self) -> Option<u64> {
+    /// How long the reservation has run, if its start and its end are known.
+    fn duration_ms(&self) -> Option<u64> {
         self.ended_at_ms.checked_sub(self.started_at_ms).filter(|_| self.started_at_ms > 0)
+    }
+
+    /// How long the request has run, also under its earlier reservations.
+    #[doc(hidden)]
+    pub fn ran_ms(&self) -> Option<u64> {
+        let own_ms = self.duration_ms().filter(|_| !self.is_lost())?;
+        let attempts = self.details.as_ref().map_or(&[][..], |details| &details.attempts);
+        let sent = attempts.iter().filter(|attempt| attempt.outcome != "busy");
+        let sent_ms = sent.fold(0, |sum: u64, attempt| sum.saturating_add(attempt.duration_ms));
+        // The reservation of a failed attempt can stay open while the request waits for a fallback.
+        let may_include_wait =
+            self.waited_ms() > 0 && attempts.last().is_some_and(|last| last.outcome != "answered");
+        Some(if may_include_wait { sent_ms } else { own_ms.max(sent_ms) })
+    }
+
+    /// Whether nobody has seen the request end. Its end is then only the time at which an operator or a restarted gateway
+    /// gave it up.
+    fn is_lost(&self) -> bool {
+        self.kind() == UsageKind::Resolution || self.has_mark("lost")
     }
 
     /// How long the request has waited before it ran.
@@ -261,11 +279,15 @@ impl UsageRow {
         is_booking && !self.has_mark("passed_on")
     }
 
-    /// Whether it also is a request whose caller got an error, or a stream that broke off.
+    /// Whether it also is a request whose caller got an error, that broke off, or that was lost.
     #[doc(hidden)]
     pub fn is_failed_request(&self) -> bool {
-        self.is_request()
-            && (self.details.as_ref().is_some_and(|details| details.status >= 400) || self.has_mark("failed"))
+        self.is_request() && (self.has_error_status() || self.has_mark("failed") || self.is_lost())
+    }
+
+    #[doc(hidden)]
+    pub fn has_error_status(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.status >= 400)
     }
 }
 
@@ -274,8 +296,8 @@ fn duration(row: &UsageRow) -> Value<'static> {
 }
 
 fn add_up_time(row: &UsageRow) -> Value<'static> {
-    match row.duration_ms() {
-        Some(duration_ms) => Value::Number(i128::from(duration_ms) + i128::from(row.waited_ms())),
+    match row.ran_ms() {
+        Some(ran_ms) => Value::Number(i128::from(ran_ms) + i128::from(row.waited_ms())),
         None => number(row.waited_ms()),
     }
 }
@@ -381,6 +403,7 @@ pub const COLUMNS: &[Column] = &[
     plain_column(MARKS, Text, |row| detail(row, marks)),
     plain_column("duration_ms", Number, duration),
     plain_column("waited_ms", Number, |row| detail(row, |details| number(details.waited_ms))),
+    plain_column("ran_ms", Number, |row| row.ran_ms().map_or(Value::None, |ms| Value::Number(ms.into()))),
 ];
 
 /// Columns that only filters have, since a row shows their parts.

@@ -95,6 +95,7 @@ pub(super) struct OrderKeys {
     /// Whether weights may give it to another model than the first one.
     pub(super) may_change_model: bool,
     pub(super) tokens: u64,
+    pub(super) runs_model: bool,
 }
 
 impl OrderKeys {
@@ -160,8 +161,12 @@ impl Candidates {
 
     /// Takes the next candidate, unless it needs another reservation.
     pub(crate) fn take_next(&mut self, group: &Group) -> Option<Candidate> {
-        self.choose_next().filter(|next| next.group == *group)?.upstream.claim_trial();
-        Some(self.left.remove(0))
+        self.choose_next().filter(|next| next.group == *group)?;
+        let next = self.left.remove(0);
+        if self.keys.runs_model {
+            next.upstream.claim_trial();
+        }
+        Some(next)
     }
 
     /// Whether a request can spill over to the next candidate: it has the same name, works, and is not known to be full.

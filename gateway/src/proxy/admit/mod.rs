@@ -55,7 +55,7 @@ pub(super) struct RoutedRequest {
     path_min_tokens: u64,
     runs_anywhere: bool,
     /// Whether the request costs nothing, and so must not bring new values of labels.
-    is_free: bool,
+    pub(crate) is_free: bool,
 }
 
 /// Parses a request, and chooses where it goes. A large body is read on another thread, so that small requests do not wait for it.
@@ -143,6 +143,7 @@ fn choose_candidates(
         // Another model needs another reservation, but an `Idempotency-Key` stands for only one.
         may_change_model: runs_anywhere && incoming.parsed.upload.is_none() && incoming.key.is_none(),
         tokens: incoming.parsed.estimate.total().max(1),
+        runs_model: incoming.parsed.runs_model(),
     };
     let models = Models::new(incoming);
     let candidates =

@@ -27,6 +27,8 @@ pub(super) struct AttemptNeeds<'a> {
     pub(super) quota: Option<&'a QuotaRequest>,
     /// False once an attempt has used the request's idempotency key. No other reservation can have that key then.
     pub(super) may_reserve_again: bool,
+    /// Whether the reservation has started. A wait is then a part of its duration.
+    pub(super) has_started: bool,
 }
 
 /// The right to make one attempt.
@@ -87,9 +89,9 @@ impl Dispatch {
             });
             let slot = Box::pin(self.wait(watched, caller)).await?;
             drop(waiting);
-            // Later waits are a part of the request's duration.
-            if has_waited && self.attempts.is_empty() {
-                self.slot_wait_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+            if has_waited && !needs.has_started {
+                let waited_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+                self.slot_wait_ms = self.slot_wait_ms.saturating_add(waited_ms);
             }
             match slot {
                 Ok(slot) => return Some(AttemptPermit { candidate, slot, quota }),
@@ -169,10 +171,6 @@ impl Dispatch {
                 .into_iter()
                 .fold(quota.explain_refusal(last), ErrorAnswer::with_retry_after);
             self.note_busy(candidate, error, began);
-        }
-        // Otherwise a fallback may still answer.
-        if self.routed.candidates.is_empty() {
-            self.count_refusal();
         }
     }
 

@@ -70,7 +70,10 @@ impl Dispatch {
         let mut asks = Asks::default();
         let hold = loop {
             let pause = match self.ask_next(&mut asks).await {
-                Ok(Some(hold)) => break Some(hold),
+                Ok(Some(hold)) => {
+                    self.error.forget_refused_ask();
+                    break Some(hold);
+                }
                 Ok(None) => {
                     self.count_refusal();
                     break None;

@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_client::Turn;
+use axum::http::StatusCode;
 use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
 
@@ -82,7 +82,7 @@ impl Dispatch {
         {
             return RoundEnd::Failure(ReplyTail::Error(caller, error));
         }
-        if self.asks_for_list(round, &permit.candidate.upstream).await {
+        if self.asks_for_list(round, &permit.candidate, &mut caller).await {
             return RoundEnd::Answer(Box::pin(self.answer_with_list(round, permit, caller)).await);
         }
         loop {
@@ -106,6 +106,7 @@ impl Dispatch {
                 turn: &round.turn,
                 quota: round.quota.as_deref(),
                 may_reserve_again: self.routed.incoming.key.is_none() || !has_cost,
+                has_started: true,
             };
             permit = match self.acquire(needs, None, &mut caller).await {
                 Some(next) => next,
@@ -125,7 +126,7 @@ impl Dispatch {
         result: AttemptResult,
     ) -> ControlFlow<ReplyTail, Caller> {
         let AttemptResult { outcome, ending, last, retry_after } = result;
-        blame_upstream(&failed, &round.turn, outcome, retry_after);
+        blame_upstream(&failed, round, outcome, retry_after);
         // The caller must learn of the error that it pays for, even if that is a fallback's.
         let is_primary = self.routed.candidates.is_primary(&round.group)
             || (ending.estimated && !self.may_have_run(round));
@@ -179,8 +180,14 @@ impl Dispatch {
 }
 
 /// Counts a failure for the circuit breaker, and notes the wait that the upstream has asked for.
-fn blame_upstream(failed: &Candidate, turn: &Turn, outcome: Outcome, retry_after: Option<Duration>) {
+fn blame_upstream(failed: &Candidate, round: &Round, outcome: Outcome, retry_after: Option<Duration>) {
     let Outcome::Failed(label) = outcome else { return };
+    let turn = &round.turn;
+
+    // A server answers 501 to a path that it lacks, such as that of embeddings.
+    if !round.parsed.runs_model() || round.tally.trail.status == StatusCode::NOT_IMPLEMENTED {
+        return;
+    }
 
     // The key or account of one tenant says nothing about the requests of others.
     if is_of_account(label) && failed.upstream.has_key_of(&turn.tenant) {

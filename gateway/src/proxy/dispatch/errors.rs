@@ -7,6 +7,7 @@ use axum::http::header::HeaderMap;
 use bytes::Bytes;
 
 use crate::answer::{ErrorAnswer, RefusedAsk};
+use crate::limits::RETRY_WAIT_MS;
 use crate::proxy::relay::reply::{Caller, ReplyTail};
 use crate::upstream::no_slot_error;
 
@@ -62,9 +63,9 @@ struct RankedError {
 pub(super) struct ErrorChoice {
     best: Option<Box<RankedError>>,
     has_failure: bool,
-    /// The shortest wait that a busy candidate has named, ms.
-    busy_wait_ms: Option<u64>,
-    /// The last one since the last attempt.
+    /// The shortest wait after which a busy or failed candidate may answer, ms.
+    retry_wait_ms: Option<u64>,
+    /// The last one since the last admission or attempt.
     refused_ask: Option<Arc<RefusedAsk>>,
 }
 
@@ -83,7 +84,7 @@ impl ErrorChoice {
     }
 
     pub(super) fn add_busy(&mut self, is_primary: bool, error: ErrorAnswer) {
-        self.busy_wait_ms = self.busy_wait_ms.into_iter().chain(error.retry_after_ms()).min();
+        self.retry_wait_ms = self.retry_wait_ms.into_iter().chain(error.retry_after_ms()).min();
         self.add(RankedError {
             rank: Rank { is_primary, stage: Stage::Slot },
             kind: ErrorKind::Transient,
@@ -93,7 +94,11 @@ impl ErrorChoice {
 
     /// Returns whether this error is chosen.
     pub(super) fn add_attempt(&mut self, is_primary: bool, kind: ErrorKind, reply: ErrorReply) -> bool {
-        self.refused_ask = None;
+        self.forget_refused_ask();
+        if let (ErrorKind::Transient, ErrorReply::Own(error)) = (kind, &reply) {
+            let wait_ms = error.retry_after_ms().unwrap_or(RETRY_WAIT_MS.end);
+            self.retry_wait_ms = self.retry_wait_ms.into_iter().chain([wait_ms]).min();
+        }
         self.add(RankedError { rank: Rank { is_primary, stage: Stage::Attempt }, kind, reply })
     }
 
@@ -112,16 +117,20 @@ impl ErrorChoice {
         is_better
     }
 
+    pub(super) fn forget_refused_ask(&mut self) {
+        self.refused_ask = None;
+    }
+
     /// The refusal that has ended the request. Of several, it is the one that the caller is told.
     pub(super) fn take_refused_ask(&mut self) -> Option<Arc<RefusedAsk>> {
         let last = self.refused_ask.take()?;
         Some(self.best.as_ref().and_then(|best| best.reply.find_refused_ask()).unwrap_or(last))
     }
 
-    /// A retry can succeed as soon as any of the busy candidates has room.
+    /// A retry can succeed as soon as any candidate has room, or works again.
     fn take_best(&mut self) -> Option<ErrorReply> {
         let RankedError { rank, reply, .. } = *self.best.take()?;
-        Some(match (rank.stage, reply, self.busy_wait_ms) {
+        Some(match (rank.stage, reply, self.retry_wait_ms) {
             (Stage::Slot, ErrorReply::Own(error), Some(wait_ms)) => {
                 ErrorReply::Own(error.with_retry_after(wait_ms))
             }

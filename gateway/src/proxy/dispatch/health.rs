@@ -5,17 +5,25 @@
 
 use std::time::{Duration, Instant};
 
-use crate::llm::Form;
+use crate::llm::is_error;
 use crate::proxy::relay::attempt::Relay;
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
+use crate::proxy::relay::reply::ReplyTail;
 use crate::upstream::{FailureCause, Success, Upstream, is_of_account};
 
-pub(super) fn record_health(relay: &Relay<'_>, upstream: &Upstream, result: &AttemptResult, began: Instant) {
+/// `is_free`: no provider bills the request.
+pub(super) fn record_health(
+    relay: &Relay<'_>,
+    upstream: &Upstream,
+    result: &AttemptResult,
+    began: Instant,
+    is_free: bool,
+) {
     let now = Instant::now();
     // 0 if the upstream has sent no status.
     let status = relay.tally.trail.status;
     let has_own_key = upstream.has_key_of(relay.tenant);
-    let runs_model = relay.parsed.form != Form::Plain || relay.parsed.media.is_some();
+    let runs_model = relay.parsed.runs_model();
     let latency = relay.tally.first_token.unwrap_or(now).saturating_duration_since(began);
     // If a provider hangs, most callers leave long before the gateway's own timeout.
     let hang_threshold = Duration::from_millis(upstream.config.alert_after_ms / 3);
@@ -27,6 +35,9 @@ pub(super) fn record_health(relay: &Relay<'_>, upstream: &Upstream, result: &Att
         // A problem with one tenant's own key or account says nothing about the upstream.
         (Outcome::Failed(label), _) if has_own_key && is_of_account(label) => return,
         (Outcome::Failed(_), _) if status == 0 && upstream.lacks_credential(relay.tenant) => "no_credential",
+        // Many working upstreams lack the free paths, or deny them.
+        _ if is_free && status >= 400 => return,
+        _ if status == 404 && is_wrong_url(relay, &result.last) => "error",
         (Outcome::Failed(label) | Outcome::Declined(label @ "late"), _) => label,
         (Outcome::Declined(label), _) if status == 403 && !has_own_key => label,
         (_, "hung_up") if has_hung => "late",
@@ -38,4 +49,11 @@ pub(super) fn record_health(relay: &Relay<'_>, upstream: &Upstream, result: &Att
         _ => return,
     };
     upstream.health().record_failure(now, FailureCause { label, status, runs_model });
+}
+
+/// Whether a 404 says that the path of chats is missing. A provider's error about a model does not.
+fn is_wrong_url(relay: &Relay<'_>, last: &ReplyTail) -> bool {
+    let ReplyTail::Whole { body, .. } = last else { return false };
+    let mentions_model = body.windows(5).any(|word| word.eq_ignore_ascii_case(b"model"));
+    relay.head.uri.path() == relay.api.chat_path && !is_error(body) && !mentions_model
 }

@@ -19,6 +19,7 @@ use super::acquire::AttemptPermit;
 use super::start::Round;
 use crate::answer::ErrorAnswer;
 use crate::llm::Api;
+use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::relay::reply::{Caller, ReplyTail};
 use crate::proxy::stored::batches::BatchCall;
 use crate::proxy::stored::call::StoredCall;
@@ -33,14 +34,25 @@ impl Round {
 
 impl Dispatch {
     /// Whether the gateway itself makes the response, which is a list.
-    pub(super) async fn asks_for_list(&self, round: &Round, upstream: &Upstream) -> bool {
+    pub(super) async fn asks_for_list(&self, round: &Round, first: &Candidate, caller: &mut Caller) -> bool {
         if self.lists_models() || round.object_list().is_some() {
             return true;
         }
+        let head = &self.routed.incoming.head;
+        let Some(model) = model_in_path(head.uri.path()) else { return false };
+        head.method == Method::GET && Box::pin(self.is_unlisted(&model, first, caller)).await
+    }
+
+    /// Whether some candidate has this model only in its configuration.
+    async fn is_unlisted(&self, model: &str, first: &Candidate, caller: &mut Caller) -> bool {
         let incoming = &self.routed.incoming;
-        let Some(model) = model_in_path(incoming.head.uri.path()) else { return false };
-        incoming.head.method == Method::GET
-            && Box::pin(upstream.has_unlisted_model(&model, &incoming.request.tenant, incoming.api)).await
+        let candidates = self.routed.candidates.iter().chain([first]);
+        let checks = candidates
+            .map(|one| one.upstream.has_unlisted_model(model, &incoming.request.tenant, incoming.api));
+        tokio::select! {
+            found = join_all(checks) => found.contains(&true),
+            () = caller.closed() => false,
+        }
     }
 
     pub(super) async fn answer_with_list(

@@ -56,7 +56,7 @@ struct Dispatch {
     has_asked: bool,
     /// How often the request has given up a reservation to wait for quotas.
     waits_again: u32,
-    /// How long the request has waited for a slot of this gateway before its first attempt, ms.
+    /// How long the request has waited for a slot of this gateway while no reservation of it ran, ms.
     slot_wait_ms: u64,
     /// Keeps the request's idempotency key in use while the request runs.
     _in_progress: Option<KeyGuard>,
@@ -105,9 +105,10 @@ impl Dispatch {
         }
     }
 
-    /// Call this when no candidate is left. If a refusal has ended the request, the reports on traffic count it.
+    /// Call this when no candidate is left. If a refusal has ended the request, the reports on traffic count it. With a
+    /// payer, the request counts as that row's failure instead.
     fn count_refusal(&mut self) {
-        if let Some(ask) = self.error.take_refused_ask() {
+        if let Some(ask) = self.error.take_refused_ask().filter(|_| self.payer.is_none()) {
             self.services.admission.count_refusal(&ask.refusal, &ask.request, &self.routed.incoming.labels);
         }
     }

@@ -44,9 +44,10 @@ impl Dispatch {
             round.tally.below_hold =
                 round.tally.find_below_hold(&round.parsed, round.tally.price.as_deref(), &round.tally.prices);
         }
+        let is_free = self.routed.is_free;
         let mut relay = self.open_relay(round, candidate);
         let mut result = send_adapted(&mut relay, upstream, caller).await;
-        record_health(&relay, upstream, &result, began);
+        record_health(&relay, upstream, &result, began, is_free);
         if !span.is_disabled() {
             describe(&relay, &span, began, result.outcome, &result.last);
         }

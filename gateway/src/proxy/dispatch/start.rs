@@ -189,7 +189,13 @@ impl Dispatch {
         let body =
             self.make_body(hold, route).map_err(|error| self.skip_refused(&hold.own.group, error)).ok()?;
         let group = &hold.own.group;
-        let needs = AttemptNeeds { group, turn, quota: body.quota.as_deref(), may_reserve_again: true };
+        let needs = AttemptNeeds {
+            group,
+            turn,
+            quota: body.quota.as_deref(),
+            may_reserve_again: true,
+            has_started: false,
+        };
         tokio::select! {
             biased;
             permit = self.acquire(needs, hold.free.take(), caller) => return Some((body, permit?)),

@@ -69,7 +69,7 @@ impl Dispatch {
                 _span: spans::wait_for_limit(pause.rejection.as_ref().map(|no| no.limit.as_str())),
             })
         });
-        wait.rejection = pause.rejection.or(wait.rejection.take());
+        wait.rejection = pause.rejection.or(wait.rejection.take()).filter(|_| self.payer.is_none());
         tokio::select! {
             biased;
             Some(()) = OptionFuture::from(caller.map(Caller::closed)) => {}

@@ -34,7 +34,7 @@ use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::Services;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::tally::UsageTally;
-use crate::upstream::{AcceptedFields, NoAnswer, Upstream, collect, is_token_count};
+use crate::upstream::{AcceptedFields, NoAnswer, Upstream, collect, is_optional_call, may_lack_path};
 
 /// What one attempt uses of its request.
 pub(crate) struct Relay<'a> {
@@ -81,6 +81,12 @@ impl Relay<'_> {
     /// The model that answers, or an empty text.
     pub(crate) fn model(&self) -> &str {
         self.parsed.model.as_ref().map_or("", |model| model.as_str())
+    }
+
+    pub(super) fn record_answer(&self, upstream: &Upstream) {
+        if self.parsed.runs_model() {
+            upstream.record_answer();
+        }
     }
 
     /// Gives log lines the names by which an operator finds the request. It is made only for a failure.
@@ -325,16 +331,16 @@ impl Relay<'_> {
             // Another upstream may take the request that this upstream refuses.
             return Outcome::Declined("refused").into_attempt_result((ending, last));
         }
-        upstream.record_answer();
+        self.record_answer(upstream);
         Outcome::Answered.into_attempt_result((ending, last))
     }
 
     /// Whether another candidate may take the request that `upstream` has refused with this status and body.
     fn may_succeed_elsewhere(&self, status: StatusCode, body: &[u8], upstream: &Upstream) -> bool {
         let error = ProviderError::parse(body);
-        // A further upstream may lack a model that the first choice has. Any upstream may lack token counts.
-        (status == StatusCode::NOT_FOUND
-            && (self.position.is_spare_upstream || is_token_count(self.head.uri.path())))
+        // A further upstream may lack a model that the first choice has.
+        (status == StatusCode::NOT_FOUND && self.position.is_spare_upstream)
+            || (may_lack_path(status.as_u16()) && is_optional_call(self.head))
             || self.position.is_spare_model
             || (status == StatusCode::FORBIDDEN && error.fault(Some(status)) == Fault::Forbidden)
             || error.is_among(&upstream.config.failover_errors, status)

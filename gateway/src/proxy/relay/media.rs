@@ -36,7 +36,7 @@ impl Relay<'_> {
         caller: Caller,
         upstream: &Upstream,
     ) -> AttemptResult {
-        upstream.record_answer();
+        self.record_answer(upstream);
         self.free_body();
         let Some(media) = self.parsed.media.take() else {
             let last = self.pass_bytes(answer, caller, upstream, |_| {}).await;

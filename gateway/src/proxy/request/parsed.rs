@@ -193,6 +193,12 @@ impl ParsedRequest {
             && !body.find_raw_values(&["input", "*", "tools"]).any(names_remote)
     }
 
+    /// False for lists, token counts and other requests that the gateway forwards unread. They can fail while chats work, and
+    /// the reverse, so they never change a circuit breaker.
+    pub(crate) fn runs_model(&self) -> bool {
+        self.form != Form::Plain || self.media.is_some()
+    }
+
     /// The estimate of a refused request, and what would fit into `remaining`, as text for the caller.
     pub(crate) fn size_help(&self, remaining: Amounts, price: Option<&Price>) -> String {
         let Estimate { prompt, completion, choices } = self.estimate;

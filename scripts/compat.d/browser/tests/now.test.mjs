@@ -127,7 +127,10 @@ test("a tenant's figures agree with their percentage", async () => {
 test("the overview of one tenant has its part of the line, and a count of errors leads to their rows", async () => {
   await admin.open("overview?tenant=web", "Overview");
   await admin.sees("1 request of this tenant in line", rates());
+  await admin.sees("The filters do not apply");
   await admin.open("overview", "Overview");
+  await admin.sees("Charged requests");
+  assert.equal(await admin.page.getByText("The filters do not apply").count(), 0);
   await admin.find("link", "1 error").click();
   await admin.find("table", "Requests").waitFor();
   assert.equal(await admin.find("table", "Requests").locator("tbody tr").count(), 1);

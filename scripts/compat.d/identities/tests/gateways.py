@@ -119,6 +119,10 @@ class Gateway:
         tenants.until("nothing is held", lambda: json.loads(self.ask(path).text)["held"] == 0)
         return json.loads(self.ask(path).text)["used"]
 
+    def is_failing(self, upstream):
+        [value] = re.findall(rf'^holdfast_gateway_upstream_failing{{upstream="{upstream}"}} (\S+)', self.ask("/metrics").text, re.MULTILINE)
+        return value == "1"
+
     def metric(self, name, upstream):
         pattern = rf'^holdfast_gateway_identity_{name}{{upstream="{upstream}"}} (\S+)'
         [value] = re.findall(pattern, self.ask("/metrics").text, re.MULTILINE)

@@ -146,3 +146,53 @@ def test_a_failure_of_the_model_goes_to_the_next_upstream(bedrock, cloud, gatewa
     assert gateway.message().status == 200
     assert len(bedrock.requests) == 1
     assert gateway.booked_micros() == 200
+
+
+@pytest.mark.parametrize(("path", "status"), [("/v1/models/titan-2", 403), ("/v1/messages/count_tokens", 500), ("/v1/embeddings", 501)])
+def test_a_path_that_fails_moves_no_chat_to_another_upstream(bedrock, cloud, gateway, path, status):
+    _, spare = cloud(AwsInstance)
+    bedrock.fault = spare.fault = lambda _: Response(status, "")
+    both = {"dialect": "both", "models": ["claude-*", "titan-*"]}
+    gateway.start(bedrock.upstream() | both, spare.upstream(name="spare", models=["claude-haiku-*"]))
+    for _ in range(8):
+        gateway.ask(path, None if "models" in path else {"model": "titan-2", "input": "Hello", **PROMPT}, VERSION)
+    assert len(bedrock.requests) == 8
+    assert gateway.is_failing("cloud") == (path == "/v1/embeddings")
+    bedrock.fault = spare.fault = None
+    assert gateway.message().status == 200
+    assert not spare.requests
+
+
+def test_token_counts_do_not_hide_that_chats_fail(bedrock, cloud, gateway):
+    _, spare = cloud(AwsInstance)
+    bedrock.fault = lambda request: json_response({"input_tokens": 7}, 200 if "count" in request.path else 500)
+    gateway.start(bedrock.upstream(), spare.upstream(name="spare"))
+    for _ in range(8):
+        gateway.ask("/v1/messages/count_tokens", {"model": "claude-haiku-4-5", **PROMPT}, VERSION)
+        assert gateway.message().status == 200
+    assert sum("count" not in request.path for request in bedrock.requests) < 8
+
+
+@pytest.mark.parametrize("status", [403, 404, 405])
+def test_a_model_is_described_by_any_upstream_that_names_it(bedrock, cloud, gateway, status):
+    _, spare = cloud(AwsInstance)
+    bedrock.fault = spare.fault = lambda request: Response(status if request.method == "GET" else 400, "")
+    gateway.start(bedrock.upstream("openai", models=["tit*"]), spare.upstream("openai", name="spare", models=["titan"]))
+    for path in ["/v1/models", "/v1/models/titan"]:
+        assert '"id":"titan"' in gateway.ask(path).text
+
+    bedrock.fault = lambda _: Response(404, "")
+    spare.fault = lambda request: json_response({"data": []} if request.path.endswith("models") else {"id": "its own"})
+    gateway.ask("/v1/models")
+    spare.requests.clear()
+    assert "its own" in gateway.ask("/v1/models/titan").text
+    assert len(spare.requests) == 1
+
+
+def test_a_wrong_url_shows_in_the_health_and_a_wrong_model_does_not(bedrock, gateway):
+    gateway.start(bedrock.upstream(models=["claude-*"]))
+    for response, is_failing in [(json_response({"error": {"message": "no such model"}}, 404), 0), (Response(404, "Not Found"), 1)]:
+        bedrock.fault = lambda _, response=response: response
+        assert [gateway.message().status for _ in range(3)] == [404] * 3
+        assert gateway.is_failing("cloud") == is_failing
+    assert gateway.test_upstream("cloud").endswith("check its URL")

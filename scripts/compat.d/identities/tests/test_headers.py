@@ -80,6 +80,13 @@ def test_the_headers_of_a_response_do_not_repeat_the_credential(bedrock, gateway
         assert "X-Other" in headers and "X-Echo" not in headers
 
 
+def test_the_name_of_a_header_does_not_repeat_a_secret(bedrock, gateway):
+    secret = gateway.variables["SECRET"] = new_secret("Mixed")
+    gateway.start(bedrock.upstream(headers_env={"X-Proxy": "SECRET"}))
+    bedrock.fault = lambda _: Response(400, "{}", {f"X-{secret}": "1"})
+    assert secret.lower() not in str(gateway.message().headers).lower()
+
+
 def test_a_tenants_key_takes_the_place_of_the_subscription_key(bedrock, gateway):
     name = "Ocp-Apim-Subscription-Key"
     gateway.variables |= {"SHARED": new_secret("shared"), "OWN": new_secret("own")}

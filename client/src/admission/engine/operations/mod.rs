@@ -102,7 +102,7 @@ pub struct Operations {
     left: Arc<UnattendedOperations>,
     /// The number of tasks that end announced operations which did not run.
     giving_up: AtomicUsize,
-    /// An operation that is written to the journal in advance, so that the next request need not wait for the disk.
+    /// Operations that are written to the journal in advance, so that the next requests need not wait for the disk.
     spares: SpareOperations,
     reports: Arc<Reports>,
     /// An outside source for usage that the gateway could not measure. Its answer is called a receipt.

@@ -15,7 +15,7 @@ use super::Operations;
 use super::background::is_forgotten;
 use super::record::Record;
 use crate::admission::engine::limits::{RECONCILE_AT_ONCE_MAX, RECONCILE_INTERVAL, UNKNOWN_RETRY_MAX};
-use crate::admission::engine::reports::details::strip_tokens_and_prices;
+use crate::admission::engine::reports::details::{mark_lost, strip_tokens_and_prices};
 use crate::admission::engine::reports::is_unsupported;
 use crate::admission::engine::tools::clock::unix_ms;
 use crate::core::{OperationEnd, Reconcile, ReconcileStep, Reconciled};
@@ -98,6 +98,9 @@ impl Operations {
             return result;
         }
 
+        if record.ended.is_none() && record.background.is_none() {
+            record.details = mark_lost(&self.client_for_record(record).details);
+        }
         let ended = record.ended.map(Into::into);
         let mut reconcile = Reconcile::new(id, operation, ended, self.receipts.comes_late());
         let mut step = reconcile.begin();

@@ -1,4 +1,4 @@
-//! The details of a request for the usage record, if it has more than one row there.
+//! Changes the details that a request has in the usage record.
 
 use crate::usage::{self, Details};
 use crate::v1;
@@ -8,4 +8,10 @@ pub(crate) fn strip_tokens_and_prices(details: &Details) -> Details {
     let all = v1::UsageDetails::of(details).unwrap_or_default();
     let (tokens, fees, factors) = Default::default();
     usage::details(v1::UsageDetails { tokens, fees, factors, price_generation: 0, ..all })
+}
+
+/// The same details for a request whose end the gateway has not seen.
+pub(crate) fn mark_lost(details: &Details) -> Details {
+    let all = v1::UsageDetails::of(details).unwrap_or_default();
+    usage::details(v1::UsageDetails { marks: vec!["lost".to_owned()], ..all })
 }

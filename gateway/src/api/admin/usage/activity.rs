@@ -25,11 +25,13 @@ documents! {
     pub(in crate::api::admin) struct ActivityInterval::of(interval: &v1::ActivityInterval) {
         start: Instant = Instant(interval.start_ms),
         model?: String = interval.model.clone(),
-        /// With the errors, and without the refusals. A request that went on to a fallback counts for each model
+        /// With the errors, and without the refusals. A request that went on to a fallback counts once
         requests: u64 = interval.requests,
-        /// Those with a status from 400 on, or with a broken stream
+        /// Those with a status from 400 on, with a broken stream, or whose end nobody has seen
         errors: u64 = interval.errors,
         refusals: u64 = interval.refusals,
+        /// Failures after which a request went on to a fallback or a line. If that refused it, the request is in `refusals`
+        failed_before_fallback: u64 = interval.failed_before_fallback,
         /// Of the requests that have waited
         waited: Durations = Durations::of(interval.waited.unwrap_or_default()),
         /// Of the requests whose start and end are known

@@ -14,6 +14,7 @@ export type Activity = {
 
 export type ActivityInterval = {
   errors: Count;
+  failed_before_fallback: Count;
   model?: string;
   ran: Durations;
   refusals: Count;
@@ -789,6 +790,7 @@ export type RequestRow = {
   price_generation?: Count;
   prices?: { factors?: Array<{ name?: string; percent?: Count; }>; fees?: Array<{ name?: string; price_per_million?: string | null; quantity?: Count; }>; tokens?: Array<{ name?: string; price_per_million?: string | null; quantity?: Count; }>; };
   provider_id?: string;
+  ran_ms?: Count;
   reason?: string;
   reasoning_tokens?: Count;
   record?: string;
@@ -1119,6 +1121,7 @@ export type UsageRow = {
   price_generation?: Count;
   prices?: { factors?: Array<{ name?: string; percent?: Count; }>; fees?: Array<{ name?: string; price_per_million?: string | null; quantity?: Count; }>; tokens?: Array<{ name?: string; price_per_million?: string | null; quantity?: Count; }>; };
   provider_id?: string;
+  ran_ms?: Count;
   reason?: string;
   reasoning_tokens?: Count;
   record?: string;

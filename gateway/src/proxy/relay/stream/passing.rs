@@ -135,7 +135,7 @@ impl Relay<'_> {
             }
             if !has_answer && seen.progress.has_answer(expected) {
                 has_answer = true;
-                upstream.record_answer();
+                self.record_answer(upstream);
             }
             // The ledger must have the id of a running background response before the caller sees it.
             if let Some(stored) = self.stored.as_mut().filter(|stored| stored.lacks_id())

@@ -30,7 +30,9 @@ pub(super) async fn read_page(
         let mut intervals: BTreeMap<(u64, String), v1::ActivityInterval> = BTreeMap::new();
         let mut visit = |number, bytes: &[u8]| {
             let row = read_row(bytes, number, false)?;
-            if (row.is_request() || is_refusal(&row)) && selector.admits(&row) {
+            if (row.is_request() || is_refusal(&row) || is_failure_before_fallback(&row))
+                && selector.admits(&row)
+            {
                 let model = if by_model { find_model(&row).to_owned() } else { String::new() };
                 add_row(intervals.entry((row.at_ms - row.at_ms % interval_ms, model)).or_default(), &row);
             }
@@ -60,12 +62,15 @@ fn is_refusal(row: &v1::UsageRow) -> bool {
     row.kind() == UsageKind::Refusals && !row.shadow
 }
 
-/// Whether nobody has seen the request end. Its end is then only the time at which the ledger, an operator or a restarted
-/// gateway gave it up.
-fn is_lost(row: &v1::UsageRow) -> bool {
+fn is_failure_before_fallback(row: &v1::UsageRow) -> bool {
+    row.has_mark("passed_on") && row.has_error_status() && row.kind() != UsageKind::Correction
+}
+
+/// An estimate without any outcome may have been booked long after the request has ended.
+fn has_uncertain_end(row: &v1::UsageRow) -> bool {
     let has_outcome =
         row.details.as_ref().is_some_and(|details| details.status > 0) || row.has_mark("caller_left");
-    row.kind() == UsageKind::Resolution || (row.kind() == UsageKind::Estimate && !has_outcome)
+    row.kind() == UsageKind::Estimate && !has_outcome
 }
 
 fn find_model(row: &v1::UsageRow) -> &str {
@@ -77,13 +82,17 @@ fn add_row(interval: &mut v1::ActivityInterval, row: &v1::UsageRow) {
         interval.refusals = interval.refusals.saturating_add(row.refused);
         return;
     }
+    if is_failure_before_fallback(row) {
+        interval.failed_before_fallback += 1;
+        return;
+    }
     interval.requests += 1;
     interval.errors += u64::from(row.is_failed_request());
     if row.waited_ms() > 0 {
         add_duration(interval.waited.get_or_insert_default(), row.waited_ms());
     }
     // A batch runs for hours, and would hide the times of all other requests.
-    if let Some(duration_ms) = row.duration_ms().filter(|_| !is_lost(row) && !row.has_mark("batch")) {
+    if let Some(duration_ms) = row.ran_ms().filter(|_| !has_uncertain_end(row) && !row.has_mark("batch")) {
         add_duration(interval.ran.get_or_insert_default(), duration_ms);
     }
 }

@@ -33,7 +33,7 @@
 
 /**
  * A row of the usage record.
- * @typedef {Who & Partial<Record<RowText, string>> & Partial<Record<Measure | "status" | "duration_ms" | "waited_ms", Amount>>
+ * @typedef {Who & Partial<Record<RowText, string>> & Partial<Record<Measure | "status" | "ran_ms" | "waited_ms", Amount>>
  *   & { kind: string, at: string, attempts?: Attempt[] }} Row
  */
 

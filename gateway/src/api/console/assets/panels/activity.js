@@ -46,6 +46,7 @@ function addUp(intervals) {
     requests: intervals.reduce((sum, one) => sum + Number(one.requests), 0),
     errors: intervals.reduce((sum, one) => sum + Number(one.errors), 0),
     refusals: intervals.reduce((sum, one) => sum + Number(one.refusals), 0),
+    failed_before_fallback: intervals.reduce((sum, one) => sum + Number(one.failed_before_fallback), 0),
     waited: addDurations(intervals.map((one) => one.waited)),
     ran: addDurations(intervals.map((one) => one.ran)),
   };
@@ -152,7 +153,7 @@ function modelTable(intervals, range) {
   const shown = table("Activity by model", rows, [
     { title: "Model", kind: "prose", cell: title },
     { title: "Requests", kind: "number", cell: (one) => count(one.requests) },
-    { title: "Errors", kind: "number", cell: (one) => count(one.errors) },
+    { title: "Errors", kind: "number", cell: (one) => [count(one.errors), one.failed_before_fallback > 0 && h("small", {}, `+ ${count(one.failed_before_fallback)} before a fallback`)] },
     { title: "Refusals", kind: "number minor", cell: (one) => count(one.refusals) },
     { title: "Mean wait", kind: "number minor", cell: (one) => times(one.waited) },
     { title: "Mean duration", kind: "number minor", cell: (one) => times(one.ran) },
@@ -183,12 +184,13 @@ export function activityPanel(chosen, filters, by) {
     const { columns, keyLength } = columnsOf(range, range.interval);
     const byColumn = addUpBy(intervals, ({ start }) => start.slice(0, keyLength));
     const totals = columns.map(({ key }) => addUp([byColumn.get(key) ?? []].flat()));
-    const { requests, errors, refusals, waited, ran } = addUp(intervals);
+    const { requests, errors, refusals, failed_before_fallback, waited, ran } = addUp(intervals);
     const counts = [
       link("requests", counted(requests, "request")),
       // A middleware reports no status, so "0 errors" would be a guess.
       (me.has_models || errors > 0) && link("requests", counted(errors, "error"), "failed"),
       fitsRefusals(filters) && link("refusals", counted(refusals, "refusal")),
+      failed_before_fallback > 0 && link("requests", `${count(failed_before_fallback)} failed before a fallback`, "failed-first"),
     ];
     traffic.update(joined(counts), { columns, ...plotRequests(totals) });
     const waitsLink = link("requests", `${count(waited.count)} waited`, "waited");

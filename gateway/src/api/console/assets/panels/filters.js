@@ -101,7 +101,7 @@ export function filterButton(filters) {
       ["tokens>=", `${unitName("tokens")}, at least`],
       ["total_ms>=", "total time in ms, at least"],
       ["waited_ms>=", "waiting time in ms, at least"],
-      ["duration_ms>=", "running time in ms, at least"],
+      ["ran_ms>=", "running time in ms, at least"],
     ]);
     const value = input("", { required: true });
     const add = () => {

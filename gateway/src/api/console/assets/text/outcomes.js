@@ -52,6 +52,9 @@ export const isPassedOn = (row) => marksOf(row).includes("passed_on");
 /** @param {Row} row */
 const hasCallerLeft = (row) => marksOf(row).includes("caller_left");
 
+/** @param {Row} row */
+const isLost = (row) => row.kind === "resolution" || marksOf(row).includes("lost");
+
 /**
  * The attempt that ended the request. A fallback that was never sent does not hide the failure before it.
  * @param {Row} row
@@ -65,10 +68,10 @@ const isFailure = (attempt) => attempt !== undefined && !["answered", "given_up"
  * A response can fail after it has begun with status 200.
  * @param {Row} row
  */
-export const hasFailed = (row) => Number(row.status) >= 400 || marksOf(row).includes("failed") || isFailure(finalAttempt(row));
+export const hasFailed = (row) => Number(row.status) >= 400 || marksOf(row).includes("failed") || isLost(row) || isFailure(finalAttempt(row));
 
 /** @param {Row} row */
-export const hasFailedAttempt = (row) => hasFailed(row) || (row.attempts ?? []).some(isFailure);
+export const hasFailedAttempt = (row) => (hasFailed(row) && !isLost(row)) || (row.attempts ?? []).some(isFailure);
 
 /** @param {number} status */
 function statusReason(status) {
@@ -88,6 +91,7 @@ export function attemptReason({ outcome, status }) {
  * @param {Row} row
  */
 export function requestReason(row) {
+  if (isLost(row)) return "Its gateway stopped while it ran, or did not report its end";
   const attempt = finalAttempt(row);
   if (hasCallerLeft(row) && !isFailure(attempt)) return MARK_REASONS.get("caller_left");
   const failure = (attempt && attemptReason(attempt)) ?? statusReason(Number(row.status));
@@ -105,6 +109,7 @@ export function statusBadges(row) {
 
 /** @param {Row} row */
 function estimateReason(row) {
+  if (isLost(row)) return "The request may have run, and the gateway has not seen its usage. So it pays what it had reserved.";
   if (hasCallerLeft(row)) return "The caller left before the provider reported the usage, and the provider may still bill the request.";
   if (hasFailed(row)) return "The request was sent, so the provider may have run it. It reported no usage.";
   return "The provider reported no usage. If it does so later, a correction has the arithmetic.";
@@ -127,6 +132,6 @@ export function chargeReason(rows) {
   }
   const counted = has("requests") ? ` It counts as a request, without ${unitName("tokens")}.` : "";
   if (isPassedOn(whole)) return ["Nothing was charged", `The request went on without this reservation.${counted}`];
-  if (hasFailed(whole)) return ["Nothing was charged", `The request failed, and the provider reported no usage.${counted}`];
+  if (hasFailed(whole) && !isLost(whole)) return ["Nothing was charged", `The request failed, and the provider reported no usage.${counted}`];
   return ["Nothing was charged", `The request ended without usage.${counted}`];
 }

@@ -56,12 +56,12 @@ export const duration = (ms) => (ms < 1000 ? `${ms} ms` : `${(ms / 1000).toFixed
  * How long a request took for its caller, and the parts of that time. `undefined`: the row does not say.
  * @param {import("../app/types.js").Row} row
  */
-export function splitTime({ waited_ms, duration_ms }) {
-  if (waited_ms === undefined && duration_ms === undefined) return undefined;
+export function splitTime({ waited_ms, ran_ms }) {
+  if (waited_ms === undefined && ran_ms === undefined) return undefined;
   const waitedMs = Number(waited_ms ?? 0);
-  const ranMs = Number(duration_ms ?? 0);
+  const ranMs = Number(ran_ms ?? 0);
   const parts = [];
   if (waitedMs > 0) parts.push(`waited ${duration(waitedMs)}`);
-  if (waitedMs > 0 && duration_ms !== undefined) parts.push(`ran ${duration(ranMs)}`);
+  if (waitedMs > 0 && ran_ms !== undefined) parts.push(`ran ${duration(ranMs)}`);
   return { total: duration(waitedMs + ranMs), parts };
 }

@@ -83,6 +83,7 @@ export function overview(parameters) {
   const range = rangeOf(parameters, presetForAge("minute"));
   const rates = ratesFeed();
   const filters = filtersOf(parameters);
+  const isFiltered = Object.values(filters).some((values) => values.length > 0);
   const lines = filters.tenant.length === 1 ? ratesCard(ratesFeed(filters.tenant[0]), "of this tenant") : ratesCard(rates);
   /** @type {[string, string][]} */
   const all = [["tenant", "tenant"], ["model", "model"], ["user", "user"], ["key", "key"], ...labelColumns(), ["upstream", "upstream"]];
@@ -105,6 +106,7 @@ export function overview(parameters) {
     chips(filters),
     range.interval && [activityPanel(range, filters), lines, snapshotNote(range)],
     spend,
+    isFiltered && h("p", { class: "soft" }, "The filters do not apply to the next three cards."),
     h("div", { class: "columns three" }, forecasts(), nearLimits(rates), attentionCard()),
     !range.interval && lines,
   ];

@@ -176,7 +176,7 @@ function plotCard(range, filters) {
     const lines = await report(range, filters, [step, column], SERIES_MAX);
     const plot = plotOf("Requests", range, lines, column, "requests");
     const sums = [
-      counted(total(lines, "requests"), "request"),
+      counted(total(lines, "requests"), "charged request"),
       withUnit(total(lines, "tokens"), "tokens"),
       me.currency && withUnit(total(lines, "micros"), "micros"),
     ];
