@@ -229,7 +229,7 @@ async fn a_failure_before_a_full_fallback_is_shown_and_the_request_counts_once()
         }
         eventually("the request counts once", async || {
             let activity = read(&gateway, OPERATOR, "usage/activity?tenant=acme").await;
-            let sums = ["/requests", "/errors", "/refusals", "/failed_before_fallback"];
+            let sums = ["/requests", "/errors", "/refusals", "/other_failures"];
             (sums.map(|pointer| add_up(&activity, pointer)) == expected).then_some(())
         })
         .await;
@@ -258,6 +258,7 @@ async fn a_full_quota_does_not_delay_the_retry_at_a_fallback_that_has_failed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_running_time_includes_the_attempt_before_a_fallback() {
     let world = World::new(&plan("", CALLS)).await;
+    world.set_key("ops", "hf_ops_secret", Holder::Operator).await;
     let provider = FailingProvider::start(500).await;
     let gateway = world
         .gateway("g", |config| {
@@ -267,6 +268,9 @@ async fn the_running_time_includes_the_attempt_before_a_fallback() {
         .await;
     assert_eq!(gateway.chat("acme", json!({"max_tokens": 1})).await.status, 200);
     rows(&gateway, "status=200&where=total_ms%3E=500&where=ran_ms%3E=500", 1).await;
+    let activity = read(&gateway, OPERATOR, "usage/activity?by=model").await;
+    let timed = activity["intervals"].as_array().unwrap().iter().filter(|one| one["ran"]["count"] != 0);
+    assert_eq!(Vec::from_iter(timed.map(|one| &one["model"])), ["large"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

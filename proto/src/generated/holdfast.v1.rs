@@ -13171,9 +13171,9 @@ pub struct ActivityInterval {
     /// Of the requests whose start and end are known.
     #[prost(message, optional, tag = "7")]
     pub ran: ::core::option::Option<Durations>,
-    /// Failures after which a request went on without its reservation. Each such request is also in `requests` or `refusals`.
+    /// Failed reservations of requests that count with another row, in `requests` or `refusals`.
     #[prost(uint64, tag = "8")]
-    pub failed_before_fallback: u64,
+    pub other_failures: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Durations {

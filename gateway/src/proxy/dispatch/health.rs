@@ -11,14 +11,7 @@ use crate::proxy::relay::outcome::{AttemptResult, Outcome};
 use crate::proxy::relay::reply::ReplyTail;
 use crate::upstream::{FailureCause, Success, Upstream, is_of_account};
 
-/// `is_free`: no provider bills the request.
-pub(super) fn record_health(
-    relay: &Relay<'_>,
-    upstream: &Upstream,
-    result: &AttemptResult,
-    began: Instant,
-    is_free: bool,
-) {
+pub(super) fn record_health(relay: &Relay<'_>, upstream: &Upstream, result: &AttemptResult, began: Instant) {
     let now = Instant::now();
     // 0 if the upstream has sent no status.
     let status = relay.tally.trail.status;
@@ -35,8 +28,6 @@ pub(super) fn record_health(
         // A problem with one tenant's own key or account says nothing about the upstream.
         (Outcome::Failed(label), _) if has_own_key && is_of_account(label) => return,
         (Outcome::Failed(_), _) if status == 0 && upstream.lacks_credential(relay.tenant) => "no_credential",
-        // Many working upstreams lack the free paths, or deny them.
-        _ if is_free && status >= 400 => return,
         _ if status == 404 && is_wrong_url(relay, &result.last) => "error",
         (Outcome::Failed(label) | Outcome::Declined(label @ "late"), _) => label,
         (Outcome::Declined(label), _) if status == 403 && !has_own_key => label,

@@ -47,7 +47,10 @@ impl Dispatch {
         let is_free = self.routed.is_free;
         let mut relay = self.open_relay(round, candidate);
         let mut result = send_adapted(&mut relay, upstream, caller).await;
-        record_health(&relay, upstream, &result, began, is_free);
+        // Many working upstreams lack the free paths, and many failing ones still serve them.
+        if !is_free {
+            record_health(&relay, upstream, &result, began);
+        }
         if !span.is_disabled() {
             describe(&relay, &span, began, result.outcome, &result.last);
         }

@@ -149,7 +149,7 @@ test("a request that falls back is listed once, with both models and its attempt
   await olga.inspects("a request with attempts");
 
   await olga.awaits("overview", "Overview", /1\sattempt in the last hour ended with 500/);
-  await olga.awaits("overview?range=24h", "Overview", "1 failed before a fallback");
+  await olga.awaits("overview?range=24h", "Overview", "1 other failed attempt");
   for (const filter of ["upstream=failing", "status=500"]) {
     await olga.awaits(`requests?${filter}`, "Requests", "passed on");
     assert.equal(await rowsOf("Requests").locator(".bad").count(), 0);

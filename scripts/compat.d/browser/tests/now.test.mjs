@@ -27,6 +27,7 @@ const PAUSE_MS = 5000;
 /** The answers that the mock provider holds back. */
 const held = [];
 const provider = createServer(async (request, response) => {
+  if (request.url.endsWith("/input_tokens")) return response.writeHead(501).end();
   const { model, metadata = {} } = request.method === "POST" ? await json(request) : {};
   if (metadata.hold) await new Promise((release) => held.push(release));
   const choices = [{ index: 0, message: { role: "assistant", content: "Hello" }, finish_reason: "stop" }];
@@ -129,7 +130,7 @@ test("the overview of one tenant has its part of the line, and a count of errors
   await admin.sees("1 request of this tenant in line", rates());
   await admin.sees("The filters do not apply");
   await admin.open("overview", "Overview");
-  await admin.sees("Charged requests");
+  await admin.sees("Booked requests");
   assert.equal(await admin.page.getByText("The filters do not apply").count(), 0);
   await admin.find("link", "1 error").click();
   await admin.find("table", "Requests").waitFor();
@@ -246,5 +247,14 @@ test("Check now shows what a quota has left after its line has gone", async () =
   await admin.press("Check now for web");
   await admin.sees("The limit gpu-slots has refused requests.");
   await admin.sees(/It has \d slots? left/);
+});
+
+test("token counts that fail raise no alarm about the provider", async () => {
+  const count = { method: "POST", headers: { authorization: `Bearer ${keys.web}` }, body: JSON.stringify({ model: "small", input: "Hello" }) };
+  assert.equal((await fetch(`${up.gateway}/v1/responses/input_tokens`, count)).status, 502);
+  await admin.awaits("requests?status=501", "Requests", "The provider had an error");
+  await admin.open("overview", "Overview");
+  await admin.sees(/Nothing waits for you|price/, region("Needs a person"));
+  assert.equal(await region("Needs a person").getByText(/ fails$/).count(), 0);
   await admin.leaves();
 });

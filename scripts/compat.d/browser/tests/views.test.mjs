@@ -104,7 +104,7 @@ describe("10 000 tenants", () => {
     for (const [view, title, text] of [
       ["overview?by=tenant", "Overview", "team-09999"],
       ["subject?label=department%3Dd7", "d7", "of 500 tenants"],
-      ["requests", "Requests", "10,000 charged requests"],
+      ["requests", "Requests", "10,000 booked requests"],
       ["tenants", "Tenants", "of 10,002 tenants"],
     ]) {
       await fin.open(view, title);

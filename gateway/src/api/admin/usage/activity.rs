@@ -30,8 +30,8 @@ documents! {
         /// Those with a status from 400 on, with a broken stream, or whose end nobody has seen
         errors: u64 = interval.errors,
         refusals: u64 = interval.refusals,
-        /// Failures after which a request went on to a fallback or a line. If that refused it, the request is in `refusals`
-        failed_before_fallback: u64 = interval.failed_before_fallback,
+        /// Failed attempts of requests that count with another model, or in `refusals`
+        other_failures: u64 = interval.other_failures,
         /// Of the requests that have waited
         waited: Durations = Durations::of(interval.waited.unwrap_or_default()),
         /// Of the requests whose start and end are known

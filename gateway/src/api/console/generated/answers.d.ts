@@ -14,8 +14,8 @@ export type Activity = {
 
 export type ActivityInterval = {
   errors: Count;
-  failed_before_fallback: Count;
   model?: string;
+  other_failures: Count;
   ran: Durations;
   refusals: Count;
   requests: Count;

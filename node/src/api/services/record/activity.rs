@@ -30,11 +30,14 @@ pub(super) async fn read_page(
         let mut intervals: BTreeMap<(u64, String), v1::ActivityInterval> = BTreeMap::new();
         let mut visit = |number, bytes: &[u8]| {
             let row = read_row(bytes, number, false)?;
-            if (row.is_request() || is_refusal(&row) || is_failure_before_fallback(&row))
-                && selector.admits(&row)
-            {
-                let model = if by_model { find_model(&row).to_owned() } else { String::new() };
-                add_row(intervals.entry((row.at_ms - row.at_ms % interval_ms, model)).or_default(), &row);
+            if (row.is_request() || is_refusal(&row) || is_other_failure(&row)) && selector.admits(&row) {
+                let start_ms = row.at_ms - row.at_ms % interval_ms;
+                let make_key =
+                    |model: &str| (start_ms, if by_model { model.to_owned() } else { String::new() });
+                count_row(intervals.entry(make_key(find_model(&row))).or_default(), &row);
+                if row.is_request() {
+                    add_times(intervals.entry(make_key(find_first_model(&row))).or_default(), &row);
+                }
             }
             Ok(intervals.len() < USAGE_PAGE_ROWS_MAX)
         };
@@ -62,7 +65,7 @@ fn is_refusal(row: &v1::UsageRow) -> bool {
     row.kind() == UsageKind::Refusals && !row.shadow
 }
 
-fn is_failure_before_fallback(row: &v1::UsageRow) -> bool {
+fn is_other_failure(row: &v1::UsageRow) -> bool {
     row.has_mark("passed_on") && row.has_error_status() && row.kind() != UsageKind::Correction
 }
 
@@ -77,17 +80,26 @@ fn find_model(row: &v1::UsageRow) -> &str {
     row.details.as_ref().filter(|_| row.model.is_empty()).map_or(&row.model, |details| &details.model)
 }
 
-fn add_row(interval: &mut v1::ActivityInterval, row: &v1::UsageRow) {
+/// A request's times belong to the model that it has tried first. Otherwise a slow model would make its fallback look slow.
+fn find_first_model(row: &v1::UsageRow) -> &str {
+    let first = row.details.as_ref().and_then(|details| details.attempts.first());
+    first.filter(|_| row.has_mark("fallback")).map_or(find_model(row), |attempt| &attempt.model)
+}
+
+fn count_row(interval: &mut v1::ActivityInterval, row: &v1::UsageRow) {
     if is_refusal(row) {
         interval.refusals = interval.refusals.saturating_add(row.refused);
         return;
     }
-    if is_failure_before_fallback(row) {
-        interval.failed_before_fallback += 1;
+    if is_other_failure(row) {
+        interval.other_failures += 1;
         return;
     }
     interval.requests += 1;
     interval.errors += u64::from(row.is_failed_request());
+}
+
+fn add_times(interval: &mut v1::ActivityInterval, row: &v1::UsageRow) {
     if row.waited_ms() > 0 {
         add_duration(interval.waited.get_or_insert_default(), row.waited_ms());
     }
@@ -113,7 +125,7 @@ mod tests {
         for (kind, ended_at_ms) in
             [(UsageKind::Settlement, 8), (UsageKind::Estimate, 7_200_000), (UsageKind::Resolution, 9_000)]
         {
-            add_row(
+            add_times(
                 &mut interval,
                 &v1::UsageRow {
                     kind: kind.into(),
@@ -126,8 +138,7 @@ mod tests {
         }
         let mut batch = v1::UsageRow { started_at_ms: 1, ended_at_ms: 9_000, ..Default::default() };
         batch.details.get_or_insert_default().marks.push("batch".to_owned());
-        add_row(&mut interval, &batch);
-        assert_eq!(interval.requests, 4);
+        add_times(&mut interval, &batch);
         assert_eq!(interval.ran, Some(v1::Durations { count: 1, sum_ms: 7, longest_ms: 7 }));
     }
 }

@@ -46,7 +46,7 @@ function addUp(intervals) {
     requests: intervals.reduce((sum, one) => sum + Number(one.requests), 0),
     errors: intervals.reduce((sum, one) => sum + Number(one.errors), 0),
     refusals: intervals.reduce((sum, one) => sum + Number(one.refusals), 0),
-    failed_before_fallback: intervals.reduce((sum, one) => sum + Number(one.failed_before_fallback), 0),
+    other_failures: intervals.reduce((sum, one) => sum + Number(one.other_failures), 0),
     waited: addDurations(intervals.map((one) => one.waited)),
     ran: addDurations(intervals.map((one) => one.ran)),
   };
@@ -153,12 +153,13 @@ function modelTable(intervals, range) {
   const shown = table("Activity by model", rows, [
     { title: "Model", kind: "prose", cell: title },
     { title: "Requests", kind: "number", cell: (one) => count(one.requests) },
-    { title: "Errors", kind: "number", cell: (one) => [count(one.errors), one.failed_before_fallback > 0 && h("small", {}, `+ ${count(one.failed_before_fallback)} before a fallback`)] },
+    { title: "Errors", kind: "number", cell: (one) => [count(one.errors), one.other_failures > 0 && h("small", {}, `+ ${counted(one.other_failures, "attempt")}`)] },
     { title: "Refusals", kind: "number minor", cell: (one) => count(one.refusals) },
     { title: "Mean wait", kind: "number minor", cell: (one) => times(one.waited) },
     { title: "Mean duration", kind: "number minor", cell: (one) => times(one.ran) },
   ]);
-  return [shown, all.length > MODELS_MAX && h("small", {}, `The ${MODELS_MAX} busiest of ${count(all.length)} models.`)];
+  const note = h("small", {}, "A request’s times count for the model that it tried first. Lists and token counts have no model. ");
+  return [shown, note, all.length > MODELS_MAX && h("small", {}, `The ${MODELS_MAX} busiest of ${count(all.length)} models.`)];
 }
 
 /**
@@ -184,13 +185,13 @@ export function activityPanel(chosen, filters, by) {
     const { columns, keyLength } = columnsOf(range, range.interval);
     const byColumn = addUpBy(intervals, ({ start }) => start.slice(0, keyLength));
     const totals = columns.map(({ key }) => addUp([byColumn.get(key) ?? []].flat()));
-    const { requests, errors, refusals, failed_before_fallback, waited, ran } = addUp(intervals);
+    const { requests, errors, refusals, other_failures, waited, ran } = addUp(intervals);
     const counts = [
       link("requests", counted(requests, "request")),
       // A middleware reports no status, so "0 errors" would be a guess.
       (me.has_models || errors > 0) && link("requests", counted(errors, "error"), "failed"),
       fitsRefusals(filters) && link("refusals", counted(refusals, "refusal")),
-      failed_before_fallback > 0 && link("requests", `${count(failed_before_fallback)} failed before a fallback`, "failed-first"),
+      other_failures > 0 && link("requests", counted(other_failures, "other failed attempt"), "failed-first"),
     ];
     traffic.update(joined(counts), { columns, ...plotRequests(totals) });
     const waitsLink = link("requests", `${count(waited.count)} waited`, "waited");

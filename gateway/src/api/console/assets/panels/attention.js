@@ -30,6 +30,8 @@ const FAILING = 0.1;
 const FAILURES_MAX = 200;
 /** An upstream works again if it has answered so long after its last failure. */
 const RECOVERED_MS = 60_000;
+/** Lists and token counts have no model. They can fail while chats work, and the reverse. */
+const WITH_MODEL = "model!=";
 
 /** @param {string} text */
 const inCluster = (text) => h("a", { href: addressOf("cluster") }, text);
@@ -95,15 +97,15 @@ function lately(path, spanMs, query) {
  * @returns {Promise<Items>}
  */
 async function failingUpstreams(listed) {
-  const where = ["status>=401", "status!=404,409,413,415,422"];
+  const where = ["status>=401", "status!=404,409,413,415,422", WITH_MODEL];
   const [{ rows = [] }, { lines = [] }] = await Promise.all([
     lately("usage/rows", HOUR_MS, { where, most: FAILURES_MAX }),
-    lately("usage/report", HOUR_MS, { by: "upstream" }),
+    lately("usage/report", HOUR_MS, { by: "upstream", where: WITH_MODEL }),
   ]);
   const names = [...new Set(rows.map((row) => row.upstream))].filter((upstream) => !listed.includes(upstream ?? ""));
   /** @param {string | undefined} upstream */
   const lastServed = async (upstream) => {
-    const { rows: [last] = [] } = await lately("usage/rows", HOUR_MS, { upstream, status: 200, most: 1 });
+    const { rows: [last] = [] } = await lately("usage/rows", HOUR_MS, { upstream, status: 200, where: WITH_MODEL, most: 1 });
     return /** @type {const} */ ([upstream, last && Date.parse(last.at)]);
   };
   const served = new Map(await Promise.all(names.map(lastServed)));

@@ -46,7 +46,7 @@ function spendTiles(lines, range, filters) {
       figure: exact(micros, "micros"),
       note: coveredSince() ?? (days > 1n && `${money(micros / days, me.currency)} a day`),
     },
-    { title: "Charged requests", figure: count(requests), note: link("requests", "See the requests") },
+    { title: "Booked requests", figure: count(requests), note: link("requests", "See the requests") },
     {
       title: unitTitle("tokens"),
       figure: exact(tokens, "tokens", shortCount(tokens)),

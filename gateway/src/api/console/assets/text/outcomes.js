@@ -53,7 +53,7 @@ export const isPassedOn = (row) => marksOf(row).includes("passed_on");
 const hasCallerLeft = (row) => marksOf(row).includes("caller_left");
 
 /** @param {Row} row */
-const isLost = (row) => row.kind === "resolution" || marksOf(row).includes("lost");
+export const isLost = (row) => row.kind === "resolution" || marksOf(row).includes("lost");
 
 /**
  * The attempt that ended the request. A fallback that was never sent does not hide the failure before it.
@@ -92,7 +92,9 @@ export function attemptReason({ outcome, status }) {
  */
 export function requestReason(row) {
   if (isLost(row)) return "Its gateway stopped while it ran, or did not report its end";
-  const attempt = finalAttempt(row);
+  // A row that was passed on can also list the later attempts of its request.
+  const own = isPassedOn(row) ? row.attempts?.filter(({ model }) => model === row.answered_model).find(isFailure) : undefined;
+  const attempt = own ?? finalAttempt(row);
   if (hasCallerLeft(row) && !isFailure(attempt)) return MARK_REASONS.get("caller_left");
   const failure = (attempt && attemptReason(attempt)) ?? statusReason(Number(row.status));
   const marked = [...MARK_REASONS].find(([mark]) => marksOf(row).includes(mark))?.[1];

@@ -14,7 +14,7 @@ import { sum } from "../parts/plot.js";
 import { facts, table } from "../parts/table.js";
 import { count, exactMoney } from "../text/amounts.js";
 import { capital, name, pairs, whoInTenant, whoLink, whoText } from "../text/names.js";
-import { attemptReason, chargeReason, hasFailed, hasFailedAttempt, isPassedOn, requestReason, statusBadges } from "../text/outcomes.js";
+import { attemptReason, chargeReason, hasFailed, hasFailedAttempt, isLost, isPassedOn, requestReason, statusBadges } from "../text/outcomes.js";
 import { duration, splitTime, time } from "../text/times.js";
 import { unitName, unitTitle } from "../text/units.js";
 import { recentError, unknownIdAdvice } from "./requests.js";
@@ -86,7 +86,7 @@ function details(row) {
     ["Who", tenant && whoInTenant({ tenant, user })],
     ["Key", key && whoLink({ tenant, labels: { key } }, key)],
     ["Labels", pairs(row.labels).length > 0 && joined(pairs(row.labels).map(name))],
-    ["Model asked for", name(row.asked_model ?? row.model)],
+    [isLost(row) ? "Model reserved for" : "Model asked for", name(row.asked_model ?? row.model)],
     ["Counted as", row.asked_model && name(row.model)],
     [isPassedOn(row) || hasFailed(row) ? "Model tried" : "Model that answered", name(row.answered_model)],
     ["Route", name(row.route)],

@@ -47,10 +47,10 @@ const OUTCOMES = [
   { id: "", title: "any", where: [] },
   { id: "failed", title: "failed", where: ["request_failed=1"], needsModels: true },
   // If no fallback was admitted, a request counts as refused, and has only such a row.
-  { id: "failed-first", title: "failed before a fallback", where: ["status>=400", "marks=passed_on"], needsModels: true },
+  { id: "failed-first", title: "other failed attempts", where: ["status>=400", "marks=passed_on"], needsModels: true },
   { id: "failed-stream", title: "failed mid-stream", where: ["marks=failed"], needsModels: true },
-  { id: "slow", title: `slow (${SLOW_MS / 1000} s or more)`, where: [`total_ms>=${SLOW_MS}`] },
-  { id: "waited", title: "waited", where: ["waited_ms>=1"], needsModels: true },
+  { id: "slow", title: `slow (${SLOW_MS / 1000} s or more)`, where: [`total_ms>=${SLOW_MS}`, NOT_PASSED_ON] },
+  { id: "waited", title: "waited", where: ["waited_ms>=1", NOT_PASSED_ON], needsModels: true },
   { id: "fallback", title: "fallback", where: ["marks=fallback"], needsModels: true },
   { id: "shortened", title: "shortened", where: ["marks=shortened"], needsModels: true },
   { id: "caller-left", title: "caller left", where: ["marks=caller_left"], needsModels: true },
@@ -103,7 +103,7 @@ function models({ asked_model, model, answered_model }) {
  * @param {Filters} filters
  */
 function asksForAttempts({ upstream, status, where }) {
-  return upstream.length > 0 || status.length > 0 || where.some((condition) => /^(upstream|status|marks|id|(duration|waited|total)_ms)[!<>]?=/.test(condition));
+  return upstream.length > 0 || status.length > 0 || where.some((condition) => /^(upstream|status|marks|id|(duration|ran|waited|total)_ms)[!<>]?=/.test(condition));
 }
 
 /**
@@ -176,7 +176,7 @@ function plotCard(range, filters) {
     const lines = await report(range, filters, [step, column], SERIES_MAX);
     const plot = plotOf("Requests", range, lines, column, "requests");
     const sums = [
-      counted(total(lines, "requests"), "charged request"),
+      counted(total(lines, "requests"), "booked request"),
       withUnit(total(lines, "tokens"), "tokens"),
       me.currency && withUnit(total(lines, "micros"), "micros"),
     ];
