@@ -72,8 +72,7 @@ class Load:
         """The load's refusals would take hours to fill a gateway's list of recent errors, which would look like a leak."""
         caller = Caller(address, "refusal", "nobody", random.Random(self.seed))
         for _ in range(ERRORS_KEPT):
-            with caller.send("GET", "/v1/no-such-path") as response:
-                response.read()
+            chat(caller, words_max=1)
 
     @contextlib.contextmanager
     def disrupted(self, killed_gateway: str | None = None) -> Iterator[None]:

@@ -192,6 +192,7 @@ async fn settle_in_ledger(
         None => call.ask(client.settle_by_id(id, actual, estimated)).await,
     };
     let decided = settled.map_err(from_call_error)?;
+    call.note_end(id);
     let request = owner.original.as_ref().map(|original| &original.0);
     call.count(&decided, request.and_then(|request| request.model.as_ref()));
     if let Done::Receipt(receipt) = &decided.done {
@@ -268,6 +269,7 @@ async fn release(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer
         }));
     }
     let decided = call.ask(client.release(id)).await.map_err(from_call_error)?;
+    call.note_end(id);
     Ok(call.answer(&decided))
 }
 

@@ -1,6 +1,7 @@
 //! The owners of reservations. The gateway caches the owners of reservations that it handled recently, and asks the ledger about
 //! others.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::NamedRequest;
@@ -8,6 +9,7 @@ use holdfast_client::{CallError, Decided, Done, ErrorReason, Receipt, SentLabels
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::ids::{OperationId, TenantId, UserId};
 use holdfast_proto::ledger::record::Subject;
+use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 
 use super::call::Call;
@@ -17,7 +19,25 @@ use crate::identity::Caller;
 use crate::limits::RESERVATIONS_KNOWN_MAX;
 
 /// Reservations by id.
-pub(crate) struct Owners(Cache<ReservationId, Ownership>);
+pub(crate) struct Owners {
+    by_id: Cache<ReservationId, Ownership>,
+    ended: Mutex<EndedIds>,
+}
+
+/// The reservations that this gateway has ended, in that order. Each stays known while its id is fresh, so that no emergency shard
+/// admits it again.
+#[derive(Default)]
+struct EndedIds(VecDeque<ReservationId>);
+
+impl EndedIds {
+    /// Returns ids from before `fresh_from_ms`. Two for each new one empty the list over time, and keep each call short.
+    fn add(&mut self, id: ReservationId, fresh_from_ms: u64) -> [Option<ReservationId>; 2] {
+        if self.0.len() < RESERVATIONS_KNOWN_MAX {
+            self.0.push_back(id);
+        }
+        std::array::from_fn(|_| self.0.pop_front_if(|oldest| oldest.time_ms() < fresh_from_ms))
+    }
+}
 
 /// The owner of a reservation, and the other data that a gateway needs for later calls on that reservation.
 #[derive(Clone, Debug)]
@@ -35,17 +55,17 @@ pub(super) type OriginalRequest = Arc<(NamedRequest, SentLabels)>;
 
 impl Owners {
     pub(crate) fn new() -> Owners {
-        Owners(Cache::new(RESERVATIONS_KNOWN_MAX))
+        Owners { by_id: Cache::new(RESERVATIONS_KNOWN_MAX), ended: Mutex::default() }
     }
 
     /// Whether the ledger has told this gateway about a reservation lately.
     pub(super) fn has(&self, id: ReservationId) -> bool {
-        self.0.get(&id).is_some()
+        self.by_id.get(&id).is_some()
     }
 
     /// What this gateway remembers of a reservation.
     pub(super) fn get(&self, id: ReservationId) -> Option<Ownership> {
-        self.0.get(&id)
+        self.by_id.get(&id)
     }
 
     /// Remembers a reservation as of its latest receipt.
@@ -53,12 +73,22 @@ impl Owners {
         let subject = Arc::clone(&receipt.hold.subject);
         let operation = receipt.operation.clone();
         let ownership = Ownership { subject, operation, original };
-        self.0.insert(receipt.id, ownership.clone());
+        self.by_id.insert(receipt.id, ownership.clone());
         ownership
     }
 }
 
 impl Call {
+    /// Notes that the ledger has ended a reservation, and forgets the owners of some older ones.
+    pub(super) fn note_end(&self, id: ReservationId) {
+        let Some(policy) = self.api.admission.policy() else { return };
+        let fresh_from_ms = self.now_ms().saturating_sub(policy.plan().id_window_ms);
+        let old_ids = self.api.owners.ended.lock().add(id, fresh_from_ms);
+        for old_id in old_ids.iter().flatten() {
+            self.api.owners.by_id.remove(old_id);
+        }
+    }
+
     /// The owner of a reservation, if the caller may see the reservation.
     ///
     /// # Errors
@@ -112,5 +142,21 @@ impl Call {
             Some(own_user) => Ok((own_tenant.clone(), Some(own_user.clone()))),
             None => Ok((own_tenant.clone(), user)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ended_reservations_are_forgotten_once_their_ids_are_old() {
+        let make_id = |time_ms| ReservationId::from_parts(time_ms, 0);
+        let mut ended = EndedIds::default();
+        for time_ms in 1..=3 {
+            assert_eq!(ended.add(make_id(time_ms), 1), [None, None]);
+        }
+        assert_eq!(ended.add(make_id(4), 4), [Some(make_id(1)), Some(make_id(2))]);
+        assert_eq!(ended.add(make_id(5), 4), [Some(make_id(3)), None]);
     }
 }
