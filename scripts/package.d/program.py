@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 HERE = pathlib.Path(__file__).parent
-BYTES_MAX = 40_000_000
+BYTES_MAX = 45_000_000
 SYSTEM = "macos" if sys.platform == "darwin" else "linux"
 # macOS has its own name for this architecture.
 MACHINE = os.uname().machine.replace("arm64", "aarch64")
