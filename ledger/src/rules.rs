@@ -127,6 +127,10 @@ pub const UPSTREAM_ALERTS: u32 = 14;
 /// It also brought `rate_tokens`, `counts` of a rate, the deadline of attempts with slots, and the column `waited_ms`.
 pub const MODEL_NAMES: u32 = 15;
 
+/// The version from which a row of `settle_unknown_after` has the mark `lost`.
+#[doc(hidden)]
+pub const LOST_MARKS: u32 = 15;
+
 /// The version from which a gateway can close its shard after the shard was lost.
 pub(crate) const LATE_SHARD_CLOSES: u32 = 15;
 

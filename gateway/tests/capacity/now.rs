@@ -285,3 +285,14 @@ async fn a_request_that_is_lost_with_its_gateway_has_failed() {
     assert_eq!(json!([row["marks"], row["gateway"], row["ran_ms"]]), json!(["lost", "g", null]));
     rows(&gateway, "where=request_failed=1", 1).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_whose_gateway_never_returns_has_failed() {
+    let world = World::new(&plan("    usage_deadline: 1s\n    settle_unknown_after: 1s\n", CALLS)).await;
+    let gone = world.serve(world.config("gone", |_| {}), None).await.unwrap();
+    let _running = occupy(&gone, "large").await;
+    drop(gone);
+    let gateway = world.gateway("other", |_| {}).await;
+    let row = rows(&gateway, "where=request_failed=1", 1).await.remove(0);
+    assert_eq!(json!([row["kind"], row["marks"], row["ran_ms"]]), json!(["estimate", "lost", null]));
+}

@@ -252,8 +252,8 @@ impl UsageRow {
         Some(if may_include_wait { sent_ms } else { own_ms.max(sent_ms) })
     }
 
-    /// Whether nobody has seen the request end. Its end is then only the time at which an operator or a restarted gateway
-    /// gave it up.
+    /// Whether nobody has seen the request end. Its end is then only the time at which the ledger, an operator or a
+    /// restarted gateway gave it up.
     fn is_lost(&self) -> bool {
         self.kind() == UsageKind::Resolution || self.has_mark("lost")
     }

@@ -1,7 +1,7 @@
 //! Writes and reads a row of the usage record as nodes store it on disk. This is a protobuf `UsageRow` without its
 //! number, and with `legs` and `receipt` as its last fields.
 //!
-//! `PLAIN_CHANGES` and `SPENT_ALERTS` are rules versions: a row's format changes only with that version, so that nodes
+//! `PLAIN_CHANGES`, `SPENT_ALERTS` and `LOST_MARKS` are rules versions: a row's format changes only with that version, so that nodes
 //! of different releases store the same bytes.
 //!
 //! In this file, a *booking* is only a row without the receipt of a reservation: for example an adjustment, a run or a
@@ -17,7 +17,7 @@ use holdfast_ledger::event::EventKind;
 use holdfast_ledger::event::{Event, Statement};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::record::{Columns, Lane};
-use holdfast_ledger::rules::{PLAIN_CHANGES, SPENT_ALERTS};
+use holdfast_ledger::rules::{LOST_MARKS, PLAIN_CHANGES, SPENT_ALERTS};
 use holdfast_ledger::usage::reversal::Reverse;
 use holdfast_ledger::usage::{Booking, BookingKind, Content, Row, RowLeg, Who};
 use holdfast_ledger::{Amounts, Unit};
@@ -144,6 +144,9 @@ pub fn put_row_by_rules(
     put_amounts_if_any(out, field::RETURNED, &change.returned);
     if !details.is_empty() {
         put_bytes(out, field::DETAILS, details.as_bytes());
+    } else if rules_version >= LOST_MARKS && is_settled_as_held(content) {
+        let lost = v1::UsageDetails { marks: vec!["lost".to_owned()], ..Default::default() };
+        message::encode(field::DETAILS, &lost, out);
     }
     for leg in &context.legs[legs.clone()] {
         put_message(out, field::LEGS, |out| put_leg(out, leg));
@@ -151,6 +154,12 @@ pub fn put_row_by_rules(
     if let Content::Ended(receipt) = content {
         put_message(out, field::RECEIPT, |out| put_receipt(out, receipt, Detail::Whole));
     }
+}
+
+/// Whether the ledger itself has settled a reservation, because nobody reported its end.
+fn is_settled_as_held(content: &Content) -> bool {
+    let Content::Ended(receipt) = content else { return false };
+    receipt.extras.as_deref().is_some_and(|extras| extras.settled_as_held) && receipt.correction().is_none()
 }
 
 fn put_event(out: &mut Vec<u8>, event: &Event, rules_version: u32) {

@@ -91,7 +91,7 @@ export function attemptReason({ outcome, status }) {
  * @param {Row} row
  */
 export function requestReason(row) {
-  if (isLost(row)) return "Its gateway stopped while it ran, or did not report its end";
+  if (isLost(row)) return "Its gateway stopped while it ran, or did not report its end in time";
   // A row that was passed on can also list the later attempts of its request.
   const own = isPassedOn(row) ? row.attempts?.filter(({ model }) => model === row.answered_model).find(isFailure) : undefined;
   const attempt = own ?? finalAttempt(row);
