@@ -161,6 +161,9 @@ pub const UPSTREAM_FAILURES_MAX: u32 = 5;
 /// How long requests prefer other upstreams. Then one request tests whether the failed upstream answers again.
 pub const UPSTREAM_PAUSE: Duration = Duration::from_secs(10);
 
+/// How many failing paths and models the gateway remembers for an upstream. Each request searches them.
+pub(crate) const UPSTREAM_BREAKERS_MAX: usize = 128;
+
 /// The longest `Retry-After` that the gateway honours. A wrong header must not keep requests away for hours.
 pub(crate) const UPSTREAM_WAIT_MAX: Duration = Duration::from_secs(60);
 

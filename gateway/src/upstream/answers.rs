@@ -116,14 +116,14 @@ impl Upstream {
     ) -> Result<Vec<Value>, ListError> {
         match self.fetch_models(head, tenant, api).await {
             Ok(models) => {
-                self.note_list(self.config.hosted.is_none());
+                self.note_list(tenant, self.config.hosted.is_none());
                 Ok(models)
             }
             Err(error) if may_lack_path(error.status) && !self.config.models.is_empty() => {
                 // A wrong URL or credential gives such a status too.
-                if self.has_list() != Some(false) {
+                if self.has_list(tenant) != Some(false) {
                     self.send_empty_chat(tenant).await?;
-                    self.note_list(false);
+                    self.note_list(tenant, false);
                 }
                 Ok(self.describe_whole_names(api))
             }
@@ -131,13 +131,20 @@ impl Upstream {
         }
     }
 
-    fn note_list(&self, has_list: bool) {
-        *self.list_check.lock() = Some(ListCheck { at: Instant::now(), has_list });
+    fn find_key_owner(&self, tenant: &TenantId) -> Option<TenantId> {
+        self.has_key_of(tenant).then(|| tenant.clone())
     }
 
-    fn has_list(&self) -> Option<bool> {
-        self.list_check
+    fn note_list(&self, tenant: &TenantId, has_list: bool) {
+        self.list_checks
             .lock()
+            .insert(self.find_key_owner(tenant), ListCheck { at: Instant::now(), has_list });
+    }
+
+    fn has_list(&self, tenant: &TenantId) -> Option<bool> {
+        self.list_checks
+            .lock()
+            .get(&self.find_key_owner(tenant))
             .filter(|check| check.at.elapsed() < LIST_CHECK_AGE_MAX)
             .map(|check| check.has_list)
     }
@@ -145,8 +152,9 @@ impl Upstream {
     /// Whether only its configuration lists this model, so that the upstream itself cannot describe it.
     pub(crate) async fn has_unlisted_model(&self, model: &str, tenant: &TenantId, api: &Api) -> bool {
         self.list_whole_names().any(|name| name == model)
-            && (self.has_list().is_some() || self.models(&make_list_request(api), tenant, api).await.is_ok())
-            && self.has_list() == Some(false)
+            && (self.has_list(tenant).is_some()
+                || self.models(&make_list_request(api), tenant, api).await.is_ok())
+            && self.has_list(tenant) == Some(false)
     }
 
     fn describe_whole_names(&self, api: &Api) -> Vec<Value> {

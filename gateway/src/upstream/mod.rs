@@ -2,6 +2,7 @@
 //! gateway has learned about it. [`Upstreams`] chooses among them.
 
 mod answers;
+mod breakers;
 mod clouds;
 mod error_texts;
 pub(crate) mod headers;
@@ -19,6 +20,7 @@ mod unknown_operations;
 mod waits;
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -30,7 +32,6 @@ use axum::http::{Request, Response, StatusCode, Uri};
 use futures_util::TryFutureExt;
 use futures_util::future::Either;
 use holdfast_client::Scheduler;
-use holdfast_client::admission::engine::link::breaker::Breaker;
 use holdfast_https::{Pieces, Pool, PooledBody, SendError};
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::plan::Match;
@@ -38,6 +39,7 @@ use parking_lot::{Mutex, MutexGuard};
 use quick_cache::sync::Cache;
 
 use self::answers::ListCheck;
+use self::breakers::Breakers;
 use self::clouds::SignIn;
 use self::headers::{address, for_upstream};
 use self::health::Health;
@@ -45,13 +47,13 @@ use self::keys::Keys;
 use self::waits::Waits;
 use crate::config::{self, CompletionBound, Sdk};
 use crate::limits::{
-    BATCH_DOWNLOADS_MAX, RESPONSE_QUESTIONS_MAX, UPSTREAM_FAILURES_MAX, UPSTREAM_MODELS_LEARNED_MAX,
-    UPSTREAM_PAUSE,
+    BATCH_DOWNLOADS_MAX, RESPONSE_QUESTIONS_MAX, UPSTREAM_MODELS_LEARNED_MAX, UPSTREAM_PAUSE,
 };
 use crate::llm::Api;
 use crate::metrics::gen_ai::provider_at;
 
 pub(crate) use answers::{TestResult, collect};
+pub(crate) use breakers::RequestKind;
 pub(crate) use health::{FailureCause, Success, is_of_account};
 pub(crate) use models::{RequestedModels, keep_allowed};
 pub(crate) use outages::OutageReporter;
@@ -59,7 +61,7 @@ pub(crate) use quotas::warn_of_unused_limits;
 pub(crate) use selection::{IdSigner, MODELS_PATH, Target, UpstreamAffinity, Upstreams, model_in_path};
 pub(crate) use sharing::{Assignment, UpstreamState, order_by_weight};
 pub(crate) use slots::{FreeSlot, busy_error, no_slot_error};
-pub(crate) use unknown_operations::{is_optional_call, may_lack_path};
+pub(crate) use unknown_operations::{counts_tokens, is_optional_call, may_lack_path};
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {
@@ -85,8 +87,8 @@ pub(crate) struct Upstream {
     /// Whether an answer was longer than `max_completion_tokens` allowed. There is one flag for all models, because
     /// some servers accept any model name.
     ignores_bound: AtomicBool,
-    /// The circuit breaker. `None` if the gateway has only this upstream, which then gets requests even while it fails.
-    breaker: Option<Mutex<Breaker>>,
+    /// `None` if the gateway has only this upstream, which then gets requests even while it fails.
+    breakers: Option<Mutex<Breakers>>,
     /// The recent successes and failures. They are kept when the configuration is reloaded.
     health: Arc<Mutex<Health>>,
     /// The waits that the upstream has asked for with `Retry-After`.
@@ -95,7 +97,8 @@ pub(crate) struct Upstream {
     assigned: AtomicU32,
     /// For each resource, such as `chat`, the form of path that has worked: the gateway's own, or that of an SDK.
     path_forms: Cache<String, Option<Sdk>>,
-    list_check: Mutex<Option<ListCheck>>,
+    /// One for each tenant with its own key, and one under `None` for all others.
+    list_checks: Mutex<HashMap<Option<TenantId>, ListCheck>>,
     started: Instant,
     /// The content of `ca_file`, so that a reload notices a change.
     authorities: Option<Vec<u8>>,
@@ -167,11 +170,11 @@ impl Upstream {
             learned: Cache::new(UPSTREAM_MODELS_LEARNED_MAX),
             ignores_bound: AtomicBool::new(false),
             assigned: AtomicU32::new(0),
-            breaker: None,
+            breakers: None,
             health: Arc::default(),
             waits: Waits::default(),
             path_forms: Cache::new(UPSTREAM_MODELS_LEARNED_MAX),
-            list_check: Mutex::default(),
+            list_checks: Mutex::default(),
             started: Instant::now(),
             authorities: std::fs::read(&config.ca_file).ok(),
             successor: OnceLock::new(),
@@ -179,10 +182,9 @@ impl Upstream {
         })
     }
 
-    /// Adds a circuit breaker. While this upstream keeps failing, requests go to other upstreams if they can.
-    pub(crate) fn with_breaker(mut self) -> Self {
-        let breaker = Breaker::new(UPSTREAM_FAILURES_MAX, UPSTREAM_PAUSE.as_millis() as u64);
-        self.breaker = Some(Mutex::new(breaker));
+    /// Adds circuit breakers. While this upstream keeps failing, requests go to other upstreams if they can.
+    pub(crate) fn with_breakers(mut self) -> Self {
+        self.breakers = Some(Mutex::default());
         self
     }
 
@@ -341,21 +343,26 @@ impl Upstream {
 
     /// Call this before a request is sent. If the circuit breaker is ready for a trial request, this request becomes
     /// the trial. All other requests still prefer other upstreams.
-    pub(crate) fn claim_trial(&self) {
-        if let Some(mut breaker) = self.breaker().filter(|breaker| breaker.is_open()) {
-            breaker.allow_call(self.now_ms());
+    pub(crate) fn claim_trial(&self, kind: &RequestKind, model: &str) {
+        if let Some(mut breakers) = self.breakers() {
+            breakers.claim_trial(kind, model, self.now_ms());
         }
     }
 
-    /// Whether this upstream keeps failing.
+    /// Whether a model keeps failing at this upstream, and none answers. One tenant can cause that, so it must move no request.
     pub(crate) fn is_failing(&self) -> bool {
-        self.breaker().is_some_and(|breaker| breaker.is_open())
+        self.breakers().is_some_and(|breakers| breakers.is_failing)
+    }
+
+    /// Whether such requests keep failing at this upstream.
+    pub(crate) fn is_failing_for(&self, kind: &RequestKind, model: &str) -> bool {
+        self.breakers().is_some_and(|breakers| breakers.is_open(kind, model))
     }
 
     /// Whether a request should prefer other upstreams. This is so if the circuit breaker would block it, or if the
     /// upstream has asked requests of this model and size to wait.
-    pub(crate) fn is_resting(&self, model: &str, tokens: u64) -> bool {
-        self.breaker().is_some_and(|breaker| breaker.would_block(self.now_ms()))
+    pub(crate) fn is_resting(&self, kind: &RequestKind, model: &str, tokens: u64) -> bool {
+        self.breakers().is_some_and(|breakers| breakers.would_block(kind, model, self.now_ms()))
             || self.waits.applies_to(model, tokens, Instant::now())
     }
 
@@ -365,20 +372,31 @@ impl Upstream {
     }
 
     /// Records that this upstream has answered, for the circuit breaker.
-    pub(crate) fn record_answer(&self) {
-        if self.breaker().is_some_and(|mut breaker| breaker.record_answer()) {
-            tracing::info!(upstream = self.label(), "the upstream answers again");
+    pub(crate) fn record_answer(&self, kind: &RequestKind, model: &str) {
+        if self.breakers().is_some_and(|mut breakers| breakers.record_answer(kind, model, self.now_ms())) {
+            tracing::info!(
+                upstream = self.label(),
+                path = kind.path.as_str(),
+                model,
+                "the upstream answers again"
+            );
         }
     }
 
-    /// Records that this upstream has failed.
-    pub(crate) fn record_failure(&self) {
-        if self.breaker().is_some_and(|mut breaker| breaker.record_failure(self.now_ms())) {
+    /// Records that this upstream has failed. `label` is the outcome of the attempt.
+    pub(crate) fn record_failure(&self, kind: &RequestKind, model: &str, label: &str) {
+        if self
+            .breakers()
+            .is_some_and(|mut breakers| breakers.record_failure(kind, model, label, self.now_ms()))
+        {
             let seconds = UPSTREAM_PAUSE.as_secs();
             tracing::warn!(
                 upstream = self.label(),
+                path = kind.path.as_str(),
+                model,
+                tenant = kind.tenant.as_str(),
                 seconds,
-                "the upstream fails again and again; for some seconds it is asked only if no other one is left"
+                "the upstream fails again and again; for some seconds it gets such requests only if no other one is left"
             );
         }
     }
@@ -387,8 +405,8 @@ impl Upstream {
         self.health.lock()
     }
 
-    fn breaker(&self) -> Option<MutexGuard<'_, Breaker>> {
-        self.breaker.as_ref().map(|breaker| breaker.lock())
+    fn breakers(&self) -> Option<MutexGuard<'_, Breakers>> {
+        self.breakers.as_ref().map(Mutex::lock)
     }
 
     fn now_ms(&self) -> u64 {

@@ -46,7 +46,7 @@ impl Upstreams {
             ));
             let mut new = Upstream::new(index, upstream_config).map_err(to_config_problem)?;
             new.open_identity(self.all.iter().chain(&all)).map_err(to_config_problem)?;
-            let new = if is_only_one { new } else { new.with_breaker() };
+            let new = if is_only_one { new } else { new.with_breakers() };
             all.push(match self.find_by_index(index) {
                 Some(earlier) => new.take_over_from(earlier),
                 None => Arc::new(new),
@@ -113,7 +113,7 @@ impl Upstream {
         let is_unchanged = now == before
             && self.keys.has_same_values(&earlier.keys)
             && self.authorities == earlier.authorities
-            && self.breaker.is_some() == earlier.breaker.is_some();
+            && self.breakers.is_some() == earlier.breakers.is_some();
         if is_unchanged {
             return earlier;
         }

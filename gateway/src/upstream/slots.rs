@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use holdfast_client::{KeptSlot, Slot, Turn};
 
-use super::Upstream;
+use super::{RequestKind, Upstream};
 use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
 
@@ -19,8 +19,13 @@ pub(crate) struct FreeSlot {
 
 impl FreeSlot {
     /// `None` if the request would have to wait, or if the upstream keeps failing or has asked such requests to wait.
-    pub(crate) fn try_take(upstream: &Arc<Upstream>, model: &str, tokens: u64) -> Option<FreeSlot> {
-        if upstream.is_failing() || upstream.waits.applies_to(model, tokens, Instant::now()) {
+    pub(crate) fn try_take(
+        upstream: &Arc<Upstream>,
+        kind: &RequestKind,
+        model: &str,
+        tokens: u64,
+    ) -> Option<FreeSlot> {
+        if upstream.is_failing_for(kind, model) || upstream.waits.applies_to(model, tokens, Instant::now()) {
             return None;
         }
         Some(FreeSlot { slot: upstream.scheduler.keep_slot()?, upstream: Arc::clone(upstream) })

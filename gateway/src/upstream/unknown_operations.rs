@@ -11,12 +11,17 @@ use super::MODELS_PATH;
 /// The error is shorter than this.
 const ERROR_BYTES_MAX: usize = 256;
 
+/// Whether a path takes the body of a request for a model, and only counts its tokens.
+pub(crate) fn counts_tokens(path: &str) -> bool {
+    path.ends_with("/messages/count_tokens") || path.ends_with("/responses/input_tokens")
+}
+
 /// Whether a request is about models or counts tokens.
 pub(crate) fn is_optional_call(head: &Parts) -> bool {
     let path = head.uri.path();
-    (path.starts_with(MODELS_PATH) && head.method == Method::GET)
-        || path.ends_with("/count_tokens")
-        || path.ends_with("/input_tokens")
+    let is_about_models =
+        path.strip_prefix(MODELS_PATH).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    (is_about_models && head.method == Method::GET) || counts_tokens(path)
 }
 
 /// Whether a status can mean that the upstream lacks such a path, or that the credential is only for chats.

@@ -351,3 +351,18 @@ async fn without_an_upstream_for_it_anthropics_api_is_answered_with_the_key_to_s
     let gateway = world.gateway("b", |config| config.upstream.dialect = Dialect::Both).await;
     assert_eq!(gateway.post("/v1/messages", &[("x-tenant", "acme")], &body).await.status, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failures_move_only_the_tenants_and_models_that_have_them() {
+    let world = World::new(&plan("", LIMITS)).await;
+    let first = provider(json!({"stand_in_status": 500})).await;
+    let spare = provider(json!({})).await;
+    let gateway = gateway(&world, "a", vec![first.named("first", &[]), spare.named("spare", &[])]).await;
+    for (tenant, model, attempts) in [("acme", "large", 5), ("beta", "large", 1), ("acme", "small", 5)] {
+        let before = first.seen.count();
+        for _ in 0..6 {
+            assert_eq!(gateway.chat(tenant, json!({"model": model})).await.status, 200);
+        }
+        assert_eq!(first.seen.count() - before, attempts, "{tenant} {model}");
+    }
+}

@@ -15,7 +15,7 @@ use holdfast_client::v1;
 use holdfast_proto::ledger::ids::ModelName;
 
 use crate::limits::RETRY_WAIT_MS;
-use crate::upstream::{Assignment, Upstream, UpstreamState, order_by_weight};
+use crate::upstream::{Assignment, RequestKind, Upstream, UpstreamState, order_by_weight};
 
 /// What all candidates under one reservation have in common.
 #[derive(Clone, PartialEq, Eq)]
@@ -86,7 +86,6 @@ impl Candidate {
 }
 
 /// What the order needs to know of the request.
-#[derive(Clone, Copy)]
 pub(super) struct OrderKeys {
     /// The index of the upstream that has encrypted a part of it.
     pub(super) sealed_at: Option<usize>,
@@ -95,7 +94,7 @@ pub(super) struct OrderKeys {
     /// Whether weights may give it to another model than the first one.
     pub(super) may_change_model: bool,
     pub(super) tokens: u64,
-    pub(super) runs_model: bool,
+    pub(super) kind: RequestKind,
 }
 
 impl OrderKeys {
@@ -105,7 +104,7 @@ impl OrderKeys {
     }
 
     fn is_resting(&self, candidate: &Candidate) -> bool {
-        candidate.upstream.is_resting(candidate.model(), self.tokens)
+        candidate.upstream.is_resting(&self.kind, candidate.model(), self.tokens)
     }
 
     /// Orders the candidates of one name by their weights and their load.
@@ -150,7 +149,7 @@ impl Candidates {
 
     /// The candidate to try next. One that has begun to rest is postponed.
     pub(crate) fn choose_next(&mut self) -> Option<&Candidate> {
-        let keys = self.keys;
+        let keys = &self.keys;
         self.left.sort_by_cached_key(|candidate| {
             (!candidate.is_called, keys.is_foreign(candidate), keys.is_resting(candidate))
         });
@@ -163,9 +162,7 @@ impl Candidates {
     pub(crate) fn take_next(&mut self, group: &Group) -> Option<Candidate> {
         self.choose_next().filter(|next| next.group == *group)?;
         let next = self.left.remove(0);
-        if self.keys.runs_model {
-            next.upstream.claim_trial();
-        }
+        next.upstream.claim_trial(&self.keys.kind, next.model());
         Some(next)
     }
 
@@ -272,7 +269,8 @@ impl Candidates {
         let longest_wait = Duration::from_millis(failed.upstream.config.retry_wait_ms_max);
         let wait = retry_after
             .unwrap_or_else(|| Duration::from_millis(rand::random_range(RETRY_WAIT_MS)).min(longest_wait));
-        (failed.may_retry() && wait <= longest_wait && !failed.upstream.is_failing()).then(|| {
+        let keeps_failing = failed.upstream.is_failing_for(&self.keys.kind, failed.model());
+        (failed.may_retry() && wait <= longest_wait && !keeps_failing).then(|| {
             self.left.insert(0, Candidate { has_retried: true, is_called: false, ..failed });
             wait
         })

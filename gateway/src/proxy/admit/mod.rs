@@ -143,7 +143,7 @@ fn choose_candidates(
         // Another model needs another reservation, but an `Idempotency-Key` stands for only one.
         may_change_model: runs_anywhere && incoming.parsed.upload.is_none() && incoming.key.is_none(),
         tokens: incoming.parsed.estimate.total().max(1),
-        runs_model: incoming.parsed.runs_model(),
+        kind: incoming.kind.clone(),
     };
     let models = Models::new(incoming);
     let candidates =

@@ -181,8 +181,9 @@ fn find_common_names(
     if let Ok(name) = models.name_together(upstreams) {
         return Ok(name);
     }
-    let works =
-        |upstream: &Arc<Upstream>| !upstream.is_resting(upstream.config.model_for(incoming.model()), 0);
+    let works = |upstream: &Arc<Upstream>| {
+        !upstream.is_resting(&incoming.kind, upstream.config.model_for(incoming.model()), 0)
+    };
     let first = upstreams.iter().position(works).unwrap_or(0);
     let mut rest = std::mem::take(upstreams);
     upstreams.extend((first < rest.len()).then(|| rest.remove(first)));

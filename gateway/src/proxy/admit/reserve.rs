@@ -156,7 +156,12 @@ impl RoutedRequest {
         if !may_start {
             return None;
         }
-        FreeSlot::try_take(&first.upstream, first.model(), group_request.parsed.estimate.total().max(1))
+        FreeSlot::try_take(
+            &first.upstream,
+            &self.incoming.kind,
+            first.model(),
+            group_request.parsed.estimate.total().max(1),
+        )
     }
 
     /// Asks once for the amounts, so that the request can go to `candidate`. With `at_once`, the ledger starts the reservation

@@ -9,7 +9,6 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
 
@@ -21,7 +20,7 @@ use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::admit::reserve::Hold;
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
 use crate::proxy::relay::reply::{Caller, ReplyTail};
-use crate::upstream::is_of_account;
+use crate::upstream::{RequestKind, is_of_account};
 
 /// How the attempts under one reservation have ended.
 enum RoundEnd {
@@ -126,7 +125,7 @@ impl Dispatch {
         result: AttemptResult,
     ) -> ControlFlow<ReplyTail, Caller> {
         let AttemptResult { outcome, ending, last, retry_after } = result;
-        blame_upstream(&failed, round, outcome, retry_after);
+        blame_upstream(&failed, &self.routed.incoming.kind, round, outcome, retry_after);
         // The caller must learn of the error that it pays for, even if that is a fallback's.
         let is_primary = self.routed.candidates.is_primary(&round.group)
             || (ending.estimated && !self.may_have_run(round));
@@ -180,21 +179,22 @@ impl Dispatch {
 }
 
 /// Counts a failure for the circuit breaker, and notes the wait that the upstream has asked for.
-fn blame_upstream(failed: &Candidate, round: &Round, outcome: Outcome, retry_after: Option<Duration>) {
+fn blame_upstream(
+    failed: &Candidate,
+    kind: &RequestKind,
+    round: &Round,
+    outcome: Outcome,
+    retry_after: Option<Duration>,
+) {
     let Outcome::Failed(label) = outcome else { return };
     let turn = &round.turn;
-
-    // A server answers 501 to a path that it lacks, such as that of embeddings.
-    if !round.parsed.runs_model() || round.tally.trail.status == StatusCode::NOT_IMPLEMENTED {
-        return;
-    }
 
     // The key or account of one tenant says nothing about the requests of others.
     if is_of_account(label) && failed.upstream.has_key_of(&turn.tenant) {
         return;
     }
-    failed.upstream.record_failure();
-    if let Some(wait) = retry_after {
+    failed.upstream.record_failure(kind, failed.model(), label);
+    if let Some(wait) = retry_after.filter(|_| kind.runs_model) {
         failed.upstream.pause_model(failed.model(), if label == "overloaded" { turn.cost } else { 0 }, wait);
     }
 }

@@ -79,7 +79,7 @@ impl Dispatch {
         });
     }
 
-    fn open_relay<'a>(&'a mut self, round: &'a mut Round, candidate: &Candidate) -> Relay<'a> {
+    fn open_relay<'a>(&'a mut self, round: &'a mut Round, candidate: &'a Candidate) -> Relay<'a> {
         let has_next = !self.routed.candidates.is_empty();
         let position = AttemptPosition {
             is_spare_upstream: !candidate.is_preferred,
@@ -96,6 +96,8 @@ impl Dispatch {
             tenant: &round.turn.tenant,
             user: incoming.request.user.as_ref(),
             api: incoming.api,
+            kind: &incoming.kind,
+            candidate_model: candidate.model(),
             hides_usage: round.body.hides_usage,
             body: &mut round.body,
             original: &mut incoming.parsed,

@@ -8,20 +8,12 @@ use crate::config::PathRule;
 use crate::llm::PathKind;
 use crate::proxy::services::Services;
 use crate::proxy::stored::batches;
-use crate::upstream::MODELS_PATH;
-
-/// Whether a path takes the body of a request for a model, and only counts its tokens.
-pub(crate) fn counts_tokens(path: &str) -> bool {
-    path.ends_with("/messages/count_tokens") || path.ends_with("/responses/input_tokens")
-}
+use crate::upstream::is_optional_call;
 
 pub(crate) fn is_free(services: &Services, head: &Parts) -> bool {
     let path = head.uri.path();
-    let is_about_models =
-        path.strip_prefix(MODELS_PATH).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-    counts_tokens(path)
+    is_optional_call(head)
         || batches::is_free(&services.config.forwarded(), head)
-        || (is_about_models && head.method == Method::GET)
         || find_creating_rule(path, &services.config.forwarded())
             .is_some_and(|(_, method)| method == head.method)
 }

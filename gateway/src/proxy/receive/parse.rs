@@ -11,7 +11,6 @@ use holdfast_client::{Amounts, Labels, SentLabels, TenantId};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::UserId;
 
-use super::free_paths::counts_tokens;
 use super::{azure, labels};
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
@@ -24,7 +23,7 @@ use crate::proxy::services::Services;
 use crate::proxy::services::idempotency::{Key, fingerprint};
 use crate::proxy::stored::Store;
 use crate::proxy::stored::ids::TenantIds;
-use crate::upstream::UpstreamAffinity;
+use crate::upstream::{RequestKind, UpstreamAffinity, counts_tokens};
 
 /// Who has sent a request, by its credential.
 pub(crate) struct Sender {
@@ -54,6 +53,7 @@ pub(crate) struct RawRequest {
 pub(crate) struct IncomingRequest {
     pub(crate) head: Parts,
     pub(crate) api: &'static Api,
+    pub(crate) kind: RequestKind,
     pub(crate) parsed: ParsedRequest,
     /// The request for the ledger, with the model that the caller has named. Its amounts are not set yet.
     pub(crate) request: command::Request,
@@ -158,6 +158,11 @@ impl RawRequest {
         Ok(IncomingRequest {
             head,
             api,
+            kind: RequestKind {
+                tenant: request.tenant.clone(),
+                path: rule.path.as_str().into(),
+                runs_model: parsed.runs_model(),
+            },
             parsed,
             request,
             labels,

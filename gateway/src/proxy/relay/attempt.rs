@@ -34,7 +34,9 @@ use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::Services;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::tally::UsageTally;
-use crate::upstream::{AcceptedFields, NoAnswer, Upstream, collect, is_optional_call, may_lack_path};
+use crate::upstream::{
+    AcceptedFields, NoAnswer, RequestKind, Upstream, collect, is_optional_call, may_lack_path,
+};
 
 /// What one attempt uses of its request.
 pub(crate) struct Relay<'a> {
@@ -45,6 +47,9 @@ pub(crate) struct Relay<'a> {
     pub(crate) user: Option<&'a UserId>,
     /// The API of the request.
     pub(crate) api: &'static Api,
+    pub(crate) kind: &'a RequestKind,
+    /// The model as the circuit breakers know it.
+    pub(crate) candidate_model: &'a str,
     pub(crate) body: &'a mut UpstreamBody,
     /// The caller's own request, if it is kept for other reservations.
     pub(crate) original: &'a mut ParsedRequest,
@@ -84,9 +89,7 @@ impl Relay<'_> {
     }
 
     pub(super) fn record_answer(&self, upstream: &Upstream) {
-        if self.parsed.runs_model() {
-            upstream.record_answer();
-        }
+        upstream.record_answer(self.kind, self.candidate_model);
     }
 
     /// Gives log lines the names by which an operator finds the request. It is made only for a failure.

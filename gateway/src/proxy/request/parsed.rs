@@ -194,7 +194,7 @@ impl ParsedRequest {
     }
 
     /// False for lists, token counts and other requests that the gateway forwards unread. They can fail while chats work, and
-    /// the reverse, so they never change a circuit breaker.
+    /// the reverse.
     pub(crate) fn runs_model(&self) -> bool {
         self.form != Form::Plain || self.media.is_some()
     }

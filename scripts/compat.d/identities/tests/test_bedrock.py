@@ -148,16 +148,20 @@ def test_a_failure_of_the_model_goes_to_the_next_upstream(bedrock, cloud, gatewa
     assert gateway.booked_micros() == 200
 
 
-@pytest.mark.parametrize(("path", "status"), [("/v1/models/titan-2", 403), ("/v1/messages/count_tokens", 500), ("/v1/embeddings", 501)])
+@pytest.mark.parametrize(
+    ("path", "status"),
+    [("/v1/models/titan-2", 403), ("/v1/messages/count_tokens", 500), *(("/v1/embeddings", status) for status in (200, 403, 501))],
+)
 def test_a_path_that_fails_moves_no_chat_to_another_upstream(bedrock, cloud, gateway, path, status):
     _, spare = cloud(AwsInstance)
-    bedrock.fault = spare.fault = lambda _: Response(status, "")
+    bedrock.fault = spare.fault = lambda _: json_response(UNKNOWN_OPERATION) if status == 200 else Response(status, "")
     both = {"dialect": "both", "models": ["claude-*", "titan-*"]}
     gateway.start(bedrock.upstream() | both, spare.upstream(name="spare", models=["claude-haiku-*"]))
     for _ in range(8):
         gateway.ask(path, None if "models" in path else {"model": "titan-2", "input": "Hello", **PROMPT}, VERSION)
     assert len(bedrock.requests) == 8
-    assert gateway.is_failing("cloud") == (path == "/v1/embeddings")
+    # This metric leaves out refusals of the credential.
+    assert gateway.is_failing("cloud") == (path == "/v1/embeddings" and status != 403)
     bedrock.fault = spare.fault = None
     assert gateway.message().status == 200
     assert not spare.requests

@@ -17,7 +17,7 @@ use crate::forecast::{
     QuotaTarget, Reserver, TokenForecast, describe_other_decision, forecast_first_turn, predict_rate_tokens,
 };
 use crate::llm::{DEFAULT_API, Form, vertex};
-use crate::upstream::{RequestedModels, Upstream, UpstreamAffinity, keep_allowed};
+use crate::upstream::{RequestKind, RequestedModels, Upstream, UpstreamAffinity, keep_allowed};
 
 /// A request that is not made.
 pub(in crate::api::admin) struct Trial<'a> {
@@ -47,7 +47,7 @@ enum Forwarding {
     NoRoute,
     NoUpstream,
     Refused(ErrorAnswer),
-    /// The upstreams that may answer, each with the names of its model, and the form of the path.
+    /// The upstreams in the order of their attempts, each with the names of its model, and the form of the path.
     Candidates(Vec<(Arc<Upstream>, ModelNames)>, Form),
 }
 
@@ -93,7 +93,18 @@ impl Trial<'_> {
             match keep_allowed(&allowed, &mut serving, std::iter::once(name))
                 .and_then(|()| models.name_each(serving))
             {
-                Ok(candidates) => return Forwarding::Candidates(candidates, rule.form),
+                Ok(mut candidates) => {
+                    let kind = RequestKind {
+                        tenant: request.tenant.clone(),
+                        path: rule.path.as_str().into(),
+                        runs_model: true,
+                    };
+                    let tokens = request.amounts.get(Unit::Tokens).unwrap_or(0).max(1);
+                    candidates.sort_by_cached_key(|(upstream, _)| {
+                        upstream.is_resting(&kind, upstream.config.model_for(name), tokens)
+                    });
+                    return Forwarding::Candidates(candidates, rule.form);
+                }
                 Err(error) => refusal = refusal.or(Some(error)),
             }
         }
@@ -116,9 +127,6 @@ impl Trial<'_> {
         // Embeddings and media have no completion that may be shorter than its maximum.
         let usual_completion =
             (!form.bound_fields().is_empty()).then_some(self.call.api.config.requests.completion_tokens);
-        let tokens = request.amounts.get(Unit::Tokens).unwrap_or(0).max(1);
-        candidates
-            .sort_by_cached_key(|(upstream, _)| upstream.is_resting(upstream.config.model_for(name), tokens));
         while let Some(names) = candidates.first().map(|(_, names)| names.clone()) {
             // One reservation covers the most expensive model of its group.
             let price = candidates

@@ -19,7 +19,7 @@ use crate::proxy::request::media;
 use crate::proxy::request::owner::Owner;
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::stored::Store;
-use crate::upstream::{Upstream, UpstreamAffinity};
+use crate::upstream::{RequestKind, Upstream, UpstreamAffinity};
 
 /// After so many small lines, other tenants get their turn.
 const LINES_PER_TURN: usize = 128;
@@ -195,9 +195,14 @@ impl<'a> Lines<'a> {
 
         // Prefer an upstream that is not failing.
         let upstreams = upstreams_for(self.store, self.batches, self.models.iter(), batch_affinity)?;
+        let kind =
+            RequestKind { tenant: tenant.clone(), path: self.rule.path.as_str().into(), runs_model: true };
+        let is_failing = |upstream: &Upstream| {
+            self.models.iter().any(|name| upstream.is_failing_for(&kind, upstream.config.model_for(name)))
+        };
         upstreams
             .iter()
-            .find(|upstream| !upstream.is_failing())
+            .find(|upstream| !is_failing(upstream))
             .or(upstreams.first())
             .cloned()
             .ok_or_else(no_common_upstream)

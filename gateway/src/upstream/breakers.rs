@@ -1,0 +1,202 @@
+//! The circuit breakers of an upstream.
+//!
+//! A caller can provoke failures at no cost: with a path or a model that the upstream lacks, or with a body that it cannot handle.
+//! That must not move other requests to a dearer upstream. So each path and model has its own breaker, and failures that only one
+//! tenant has seen move only that tenant. One more breaker covers the whole upstream, and counts only attempts without a response.
+
+use holdfast_client::admission::engine::link::breaker::Breaker;
+use holdfast_proto::ledger::ids::TenantId;
+use smol_str::SmolStr;
+
+use crate::limits::{HEALTH_WINDOW, UPSTREAM_BREAKERS_MAX, UPSTREAM_FAILURES_MAX, UPSTREAM_PAUSE};
+
+/// Together with the model, this decides which breakers apply to a request.
+#[derive(Clone)]
+pub(crate) struct RequestKind {
+    pub(crate) tenant: TenantId,
+    /// The path as the configuration has it, and so without the ids of objects.
+    pub(crate) path: SmolStr,
+    pub(crate) runs_model: bool,
+}
+
+#[derive(PartialEq, Eq)]
+enum Scope {
+    Upstream,
+    Model { path: SmolStr, model: SmolStr },
+}
+
+impl Scope {
+    fn covers(&self, kind: &RequestKind, requested_model: &str) -> bool {
+        match self {
+            Scope::Upstream => true,
+            Scope::Model { path, model } => *path == kind.path && model == requested_model,
+        }
+    }
+}
+
+/// The failures in a row within one scope.
+struct Streak {
+    scope: Scope,
+    breaker: Breaker,
+    last_at_ms: u64,
+    last_tenant: TenantId,
+    /// How many of the last failures were of `last_tenant`.
+    own_failures: u32,
+}
+
+impl Streak {
+    fn applies_to(&self, kind: &RequestKind, model: &str) -> bool {
+        self.scope.covers(kind, model)
+            && (self.last_tenant == kind.tenant || self.own_failures < UPSTREAM_FAILURES_MAX)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Breakers {
+    /// Only scopes whose last attempt has failed. The newest failure is last.
+    streaks: Vec<Streak>,
+    /// Whether a request for a model has left a breaker open, and no model has answered since.
+    pub(super) is_failing: bool,
+}
+
+impl Breakers {
+    pub(super) fn is_open(&self, kind: &RequestKind, model: &str) -> bool {
+        self.streaks.iter().any(|streak| streak.applies_to(kind, model) && streak.breaker.is_open())
+    }
+
+    pub(super) fn would_block(&self, kind: &RequestKind, model: &str, now_ms: u64) -> bool {
+        self.streaks.iter().any(|streak| streak.applies_to(kind, model) && streak.breaker.would_block(now_ms))
+    }
+
+    pub(super) fn claim_trial(&mut self, kind: &RequestKind, model: &str, now_ms: u64) {
+        for streak in &mut self.streaks {
+            if streak.applies_to(kind, model) && (kind.runs_model || streak.scope != Scope::Upstream) {
+                streak.breaker.allow_call(now_ms);
+            }
+        }
+    }
+
+    /// Returns whether the answer has closed a breaker.
+    pub(super) fn record_answer(&mut self, kind: &RequestKind, model: &str, now_ms: u64) -> bool {
+        let was_open =
+            self.streaks.iter().any(|streak| streak.scope.covers(kind, model) && streak.breaker.is_open());
+        let oldest_ms = now_ms.saturating_sub(HEALTH_WINDOW.as_millis() as u64);
+        self.streaks.retain(|streak| !streak.scope.covers(kind, model) && streak.last_at_ms >= oldest_ms);
+        if kind.runs_model {
+            self.is_failing = false;
+        }
+        was_open
+    }
+
+    /// `label` is the outcome of the attempt. Returns whether the failure has opened a breaker.
+    pub(super) fn record_failure(
+        &mut self,
+        kind: &RequestKind,
+        model: &str,
+        label: &str,
+        now_ms: u64,
+    ) -> bool {
+        let scope = Scope::Model { path: kind.path.clone(), model: model.into() };
+        let mut has_opened = self.extend_streak(scope, &kind.tenant, now_ms);
+        if label == "unreachable" || (label == "late" && kind.runs_model) {
+            has_opened |= self.extend_streak(Scope::Upstream, &kind.tenant, now_ms);
+        } else {
+            self.streaks.retain(|streak| streak.scope != Scope::Upstream);
+        }
+        if kind.runs_model && self.is_open(kind, model) {
+            self.is_failing = true;
+        }
+        has_opened
+    }
+
+    fn extend_streak(&mut self, scope: Scope, tenant: &TenantId, now_ms: u64) -> bool {
+        let earlier =
+            self.streaks.iter().position(|streak| streak.scope == scope).map(|at| self.streaks.remove(at));
+        let own_failures = earlier
+            .as_ref()
+            .filter(|streak| streak.last_tenant == *tenant)
+            .map_or(0, |streak| streak.own_failures);
+        let mut breaker = match earlier {
+            Some(streak) => streak.breaker,
+            None => Breaker::new(UPSTREAM_FAILURES_MAX, UPSTREAM_PAUSE.as_millis() as u64),
+        };
+        let has_opened = breaker.record_failure(now_ms);
+
+        // A tenant that invents model names pushes out its own streaks first.
+        if self.streaks.len() == UPSTREAM_BREAKERS_MAX {
+            let oldest_own = self.streaks.iter().position(|streak| streak.last_tenant == *tenant);
+            self.streaks.remove(oldest_own.unwrap_or(0));
+        }
+        self.streaks.push(Streak {
+            scope,
+            breaker,
+            last_at_ms: now_ms,
+            last_tenant: tenant.clone(),
+            own_failures: own_failures.saturating_add(1),
+        });
+        has_opened
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const PAUSE_MS: u64 = UPSTREAM_PAUSE.as_millis() as u64;
+
+    fn kind(tenant: &str, path: &str) -> RequestKind {
+        RequestKind { tenant: tenant.parse().unwrap(), path: path.into(), runs_model: path != "count" }
+    }
+
+    /// Two tenants have seen the model `m` fail on this path.
+    fn open(path: &str, label: &str) -> Breakers {
+        let mut breakers = Breakers::default();
+        for tenant in ["a", "b", "a", "b", "a"] {
+            breakers.record_failure(&kind(tenant, path), "m", label, 0);
+        }
+        breakers
+    }
+
+    #[test]
+    fn only_failures_without_a_response_move_other_paths_and_models() {
+        for (path, label, moves_all) in [
+            ("embed", "error", false),
+            ("embed", "no_answer", false),
+            ("embed", "late", true),
+            ("count", "late", false),
+            ("count", "unreachable", true),
+        ] {
+            let breakers = open(path, label);
+            assert!(breakers.would_block(&kind("c", path), "m", 1), "{path} {label}");
+            assert_eq!(breakers.would_block(&kind("c", path), "other", 1), moves_all, "{path} {label}");
+            assert_eq!(breakers.would_block(&kind("c", "chat"), "m", 1), moves_all, "{path} {label}");
+        }
+    }
+
+    #[test]
+    fn a_path_that_always_fails_does_not_use_up_the_trial_of_chats() {
+        for label in ["error", "unreachable"] {
+            let mut breakers = open("chat", label);
+            breakers.claim_trial(&kind("a", "count"), "m", PAUSE_MS);
+            assert!(!breakers.would_block(&kind("b", "chat"), "m", PAUSE_MS));
+            breakers.claim_trial(&kind("a", "embed"), "m", PAUSE_MS);
+            breakers.record_failure(&kind("a", "embed"), "m", "error", PAUSE_MS);
+            assert!(!breakers.would_block(&kind("b", "chat"), "m", PAUSE_MS));
+            breakers.claim_trial(&kind("b", "chat"), "m", PAUSE_MS);
+            assert!(breakers.would_block(&kind("a", "chat"), "m", PAUSE_MS));
+        }
+    }
+
+    #[test]
+    fn invented_models_take_bounded_memory_and_close_no_breaker() {
+        let mut breakers = open("chat", "error");
+        for model in 0..1_000 {
+            breakers.record_failure(&kind("c", "chat"), &model.to_string(), "error", 0);
+        }
+        assert_eq!(breakers.streaks.len(), UPSTREAM_BREAKERS_MAX);
+        assert!(breakers.would_block(&kind("b", "chat"), "m", 1));
+        assert!(breakers.record_answer(&kind("b", "chat"), "m", HEALTH_WINDOW.as_millis() as u64 + 1));
+        assert!(breakers.streaks.is_empty());
+    }
+}
