@@ -1,5 +1,8 @@
 //! Settings of the allocator for a large heap. With its defaults, mimalloc pauses the thread that applies entries for a time that
 //! grows with the heap. The ledger's example `entry_times` uses this file too, so that it measures what a node does.
+//!
+//! The feature `no_thp` turns transparent huge pages off. Otherwise Linux fills each partly used huge page again within minutes, and
+//! a process keeps the largest size that its heap ever had. `MIMALLOC_ALLOW_THP=1` turns them on.
 
 use std::ffi::c_long;
 use std::time::Duration;
@@ -13,7 +16,7 @@ const PAGES_KEPT_MAX: c_long = 64;
 /// How often free memory goes back to the system.
 const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The smallest piece of free memory that goes back. By default it is a huge page, and then a few rows keep most of the heap resident.
+/// The smallest piece of free memory that goes back. With larger pieces, a few rows keep most of the heap resident.
 const RETURN_KIB_MIN: c_long = 64;
 
 /// After this time, any thread that allocates returns all free memory itself. That happens only if the thread for it is late.
@@ -47,6 +50,13 @@ mod tests {
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         line.trim().trim_end_matches(" kB").parse().unwrap()
+    }
+
+    /// The kernel would take minutes to undo the return, so this test asks whether it may.
+    #[test]
+    fn huge_pages_do_not_take_returned_memory_back() {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap();
+        assert!(!status.contains("THP_enabled:\t1"), "{status}");
     }
 
     /// A node's memory must shrink after the book has forgotten many users, also if a few rows stay all over the heap.
