@@ -37,17 +37,38 @@ impl Scope {
 /// The failures in a row within one scope.
 struct Streak {
     scope: Scope,
-    breaker: Breaker,
     last_at_ms: u64,
     last_tenant: TenantId,
-    /// How many of the last failures were of `last_tenant`.
-    own_failures: u32,
+    /// Counts all failures.
+    for_last_tenant: Breaker,
+    /// Leaves out the repeated failures of `last_tenant`. So that tenant can neither open it alone, nor use up its trials.
+    for_others: Breaker,
 }
 
 impl Streak {
-    fn applies_to(&self, kind: &RequestKind, model: &str) -> bool {
-        self.scope.covers(kind, model)
-            && (self.last_tenant == kind.tenant || self.own_failures < UPSTREAM_FAILURES_MAX)
+    fn new(scope: Scope, tenant: &TenantId) -> Streak {
+        let closed = Breaker::new(UPSTREAM_FAILURES_MAX, UPSTREAM_PAUSE.as_millis() as u64);
+        Streak {
+            scope,
+            last_at_ms: 0,
+            last_tenant: tenant.clone(),
+            for_last_tenant: closed.clone(),
+            for_others: closed,
+        }
+    }
+
+    fn select_breaker(&mut self, tenant: &TenantId) -> &mut Breaker {
+        if self.last_tenant == *tenant { &mut self.for_last_tenant } else { &mut self.for_others }
+    }
+
+    fn record_failure(&mut self, tenant: &TenantId, now_ms: u64) -> bool {
+        let has_opened = self.for_last_tenant.record_failure(now_ms);
+        self.last_at_ms = now_ms;
+        if self.last_tenant != *tenant {
+            self.last_tenant = tenant.clone();
+            self.for_others = self.for_last_tenant.clone();
+        }
+        has_opened
     }
 }
 
@@ -60,26 +81,29 @@ pub(super) struct Breakers {
 }
 
 impl Breakers {
-    pub(super) fn is_open(&self, kind: &RequestKind, model: &str) -> bool {
-        self.streaks.iter().any(|streak| streak.applies_to(kind, model) && streak.breaker.is_open())
+    fn list_covering(&mut self, kind: &RequestKind, model: &str) -> impl Iterator<Item = &mut Streak> {
+        self.streaks.iter_mut().filter(move |streak| streak.scope.covers(kind, model))
     }
 
-    pub(super) fn would_block(&self, kind: &RequestKind, model: &str, now_ms: u64) -> bool {
-        self.streaks.iter().any(|streak| streak.applies_to(kind, model) && streak.breaker.would_block(now_ms))
+    pub(super) fn is_open(&mut self, kind: &RequestKind, model: &str) -> bool {
+        self.list_covering(kind, model).any(|streak| streak.select_breaker(&kind.tenant).is_open())
+    }
+
+    pub(super) fn would_block(&mut self, kind: &RequestKind, model: &str, now_ms: u64) -> bool {
+        self.list_covering(kind, model).any(|streak| streak.select_breaker(&kind.tenant).would_block(now_ms))
     }
 
     pub(super) fn claim_trial(&mut self, kind: &RequestKind, model: &str, now_ms: u64) {
-        for streak in &mut self.streaks {
-            if streak.applies_to(kind, model) && (kind.runs_model || streak.scope != Scope::Upstream) {
-                streak.breaker.allow_call(now_ms);
+        for streak in self.list_covering(kind, model) {
+            if kind.runs_model || streak.scope != Scope::Upstream {
+                streak.select_breaker(&kind.tenant).allow_call(now_ms);
             }
         }
     }
 
     /// Returns whether the answer has closed a breaker.
     pub(super) fn record_answer(&mut self, kind: &RequestKind, model: &str, now_ms: u64) -> bool {
-        let was_open =
-            self.streaks.iter().any(|streak| streak.scope.covers(kind, model) && streak.breaker.is_open());
+        let was_open = self.list_covering(kind, model).any(|streak| streak.for_last_tenant.is_open());
         let oldest_ms = now_ms.saturating_sub(HEALTH_WINDOW.as_millis() as u64);
         self.streaks.retain(|streak| !streak.scope.covers(kind, model) && streak.last_at_ms >= oldest_ms);
         if kind.runs_model {
@@ -110,30 +134,18 @@ impl Breakers {
     }
 
     fn extend_streak(&mut self, scope: Scope, tenant: &TenantId, now_ms: u64) -> bool {
-        let earlier =
-            self.streaks.iter().position(|streak| streak.scope == scope).map(|at| self.streaks.remove(at));
-        let own_failures = earlier
-            .as_ref()
-            .filter(|streak| streak.last_tenant == *tenant)
-            .map_or(0, |streak| streak.own_failures);
-        let mut breaker = match earlier {
-            Some(streak) => streak.breaker,
-            None => Breaker::new(UPSTREAM_FAILURES_MAX, UPSTREAM_PAUSE.as_millis() as u64),
+        let mut streak = match self.streaks.iter().position(|streak| streak.scope == scope) {
+            Some(at) => self.streaks.remove(at),
+            None => Streak::new(scope, tenant),
         };
-        let has_opened = breaker.record_failure(now_ms);
+        let has_opened = streak.record_failure(tenant, now_ms);
 
         // A tenant that invents model names pushes out its own streaks first.
         if self.streaks.len() == UPSTREAM_BREAKERS_MAX {
             let oldest_own = self.streaks.iter().position(|streak| streak.last_tenant == *tenant);
             self.streaks.remove(oldest_own.unwrap_or(0));
         }
-        self.streaks.push(Streak {
-            scope,
-            breaker,
-            last_at_ms: now_ms,
-            last_tenant: tenant.clone(),
-            own_failures: own_failures.saturating_add(1),
-        });
+        self.streaks.push(streak);
         has_opened
     }
 }
@@ -167,7 +179,7 @@ mod tests {
             ("count", "late", false),
             ("count", "unreachable", true),
         ] {
-            let breakers = open(path, label);
+            let mut breakers = open(path, label);
             assert!(breakers.would_block(&kind("c", path), "m", 1), "{path} {label}");
             assert_eq!(breakers.would_block(&kind("c", path), "other", 1), moves_all, "{path} {label}");
             assert_eq!(breakers.would_block(&kind("c", "chat"), "m", 1), moves_all, "{path} {label}");
@@ -184,7 +196,19 @@ mod tests {
             breakers.record_failure(&kind("a", "embed"), "m", "error", PAUSE_MS);
             assert!(!breakers.would_block(&kind("b", "chat"), "m", PAUSE_MS));
             breakers.claim_trial(&kind("b", "chat"), "m", PAUSE_MS);
-            assert!(breakers.would_block(&kind("a", "chat"), "m", PAUSE_MS));
+            assert!(breakers.would_block(&kind("c", "chat"), "m", PAUSE_MS));
+        }
+    }
+
+    #[test]
+    fn beside_a_busy_tenant_the_others_get_exactly_one_trial() {
+        let mut breakers = open("chat", "late");
+        for now_ms in (1..10).map(|pauses| pauses * PAUSE_MS) {
+            breakers.claim_trial(&kind("a", "chat"), "m", now_ms);
+            breakers.record_failure(&kind("a", "chat"), "m", "late", now_ms);
+            assert!(!breakers.would_block(&kind("b", "chat"), "m", now_ms));
+            breakers.claim_trial(&kind("b", "chat"), "m", now_ms);
+            assert!(breakers.would_block(&kind("c", "chat"), "m", now_ms));
         }
     }
 

@@ -356,13 +356,13 @@ impl Upstream {
 
     /// Whether such requests keep failing at this upstream.
     pub(crate) fn is_failing_for(&self, kind: &RequestKind, model: &str) -> bool {
-        self.breakers().is_some_and(|breakers| breakers.is_open(kind, model))
+        self.breakers().is_some_and(|mut breakers| breakers.is_open(kind, model))
     }
 
     /// Whether a request should prefer other upstreams. This is so if the circuit breaker would block it, or if the
     /// upstream has asked requests of this model and size to wait.
     pub(crate) fn is_resting(&self, kind: &RequestKind, model: &str, tokens: u64) -> bool {
-        self.breakers().is_some_and(|breakers| breakers.would_block(kind, model, self.now_ms()))
+        self.breakers().is_some_and(|mut breakers| breakers.would_block(kind, model, self.now_ms()))
             || self.waits.applies_to(model, tokens, Instant::now())
     }
 
