@@ -13,7 +13,8 @@ use crate::common::node::{Node, Site, eventually};
 fn history(node: &Node, options: &str) -> Vec<Value> {
     let (mut entries, mut from) = (Vec::new(), 0);
     loop {
-        let page = ask(node, &format!("history {options} --from {from}"));
+        // A debug build on a busy machine can need more than the default deadline for a full page.
+        let page = ask(node, &format!("history {options} --from {from} --deadline 60s"));
         entries.extend(page["entries"].as_array().unwrap().iter().cloned());
         let Some(next) = page["next_revision"].as_u64() else { return entries };
         from = next;
