@@ -56,6 +56,25 @@ const hasCallerLeft = (row) => marksOf(row).includes("caller_left");
 export const isLost = (row) => row.kind === "resolution" || marksOf(row).includes("lost");
 
 /**
+ * Whether the end of a lost request was reported after all.
+ * @param {Row[]} rows
+ */
+export const isReportedLate = (rows) => rows.some(isLost) && rows.some(({ kind }) => kind === "correction");
+
+/**
+ * The rows of one request as one. Later values win.
+ * @template {Row} R
+ * @param {R[]} rows The oldest first.
+ * @returns {R}
+ */
+export function mergeRows(rows) {
+  const whole = Object.assign({}, ...rows);
+  if (!isReportedLate(rows)) return whole;
+  const marks = marksOf(whole).filter((mark) => mark !== "lost");
+  return { ...whole, marks: marks.join(" ") || undefined };
+}
+
+/**
  * The attempt that ended the request. A fallback that was never sent does not hide the failure before it.
  * @param {Row} row
  */
@@ -124,8 +143,7 @@ function estimateReason(row) {
  */
 export function chargeReason(rows) {
   const charges = rows.filter(({ kind }) => kind !== "reversal");
-  /** @type {Row} */
-  const whole = Object.assign({}, ...charges);
+  const whole = mergeRows(charges);
   const has = (/** @type {"micros" | "tokens" | "requests"} */ unit) => charges.reduce((sum, row) => sum + BigInt(row[unit] ?? 0), 0n) !== 0n;
   if (whole.kind === "adjustment") return ["This is an adjustment", "It changes one limit, and has no price."];
   if (has("micros") || has("tokens")) {

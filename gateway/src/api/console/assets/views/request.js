@@ -14,7 +14,7 @@ import { sum } from "../parts/plot.js";
 import { facts, table } from "../parts/table.js";
 import { count, exactMoney } from "../text/amounts.js";
 import { capital, name, pairs, whoInTenant, whoLink, whoText } from "../text/names.js";
-import { attemptReason, chargeReason, hasFailed, hasFailedAttempt, isLost, isPassedOn, requestReason, statusBadges } from "../text/outcomes.js";
+import { attemptReason, chargeReason, hasFailed, hasFailedAttempt, isLost, isPassedOn, isReportedLate, mergeRows, requestReason, statusBadges } from "../text/outcomes.js";
 import { duration, splitTime, time } from "../text/times.js";
 import { unitName, unitTitle } from "../text/units.js";
 import { recentError, unknownIdAdvice } from "./requests.js";
@@ -104,8 +104,7 @@ function details(row) {
 
 /** @param {WholeRow[]} rows The oldest first. A correction has the details of the whole request, and the difference in its amounts. */
 function show(rows) {
-  /** @type {WholeRow} */
-  const whole = Object.assign({}, ...rows);
+  const whole = mergeRows(rows);
   const { currency } = whole;
   const added = (/** @type {"micros" | "tokens"} */ unit) => sum(rows.map((row) => BigInt(row[unit] ?? 0)));
   const took = splitTime(whole);
@@ -136,6 +135,7 @@ function show(rows) {
   const about = card("Details", details(whole), reverse);
   return [
     reasonCallout(whole),
+    isReportedLate(rows) && h("p", { class: "soft" }, "Its end was reported too late, so it counts as lost. The charge is corrected."),
     isPassedOn(whole) && h("p", { class: "soft" }, "This attempt was passed on. If another model ran the request, that has its own row."),
     tiles([
       currency !== undefined && { title: "Cost", figure: exactMoney(added("micros"), currency), note: isEstimate ? "estimated" : isGuess && "guessed" },

@@ -45,12 +45,12 @@ const SLOW_MS = 10_000;
 /** @type {{ id: string, title: string, where: string[], needsModels?: boolean }[]} */
 const OUTCOMES = [
   { id: "", title: "any", where: [] },
-  { id: "failed", title: "failed", where: ["request_failed=1"], needsModels: true },
+  { id: "failed", title: "failed or lost", where: ["request_failed=1"], needsModels: true },
   // If no fallback was admitted, a request counts as refused, and has only such a row.
   { id: "failed-first", title: "other failed attempts", where: ["status>=400", "marks=passed_on"], needsModels: true },
   { id: "failed-stream", title: "failed mid-stream", where: ["marks=failed"], needsModels: true },
-  { id: "slow", title: `slow (${SLOW_MS / 1000} s or more)`, where: [`total_ms>=${SLOW_MS}`, NOT_PASSED_ON] },
-  { id: "waited", title: "waited", where: ["waited_ms>=1", NOT_PASSED_ON], needsModels: true },
+  { id: "slow", title: `slow (${SLOW_MS / 1000} s or more)`, where: [`total_ms>=${SLOW_MS}`] },
+  { id: "waited", title: "waited", where: ["waited_ms>=1"], needsModels: true },
   { id: "fallback", title: "fallback", where: ["marks=fallback"], needsModels: true },
   { id: "shortened", title: "shortened", where: ["marks=shortened"], needsModels: true },
   { id: "caller-left", title: "caller left", where: ["marks=caller_left"], needsModels: true },
