@@ -54,7 +54,7 @@ mod tests {
 
     /// The kernel would take minutes to undo the return, so this test asks whether it may.
     #[test]
-    fn huge_pages_do_not_take_returned_memory_back() {
+    fn huge_pages_are_off() {
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         assert!(!status.contains("THP_enabled:\t1"), "{status}");
     }

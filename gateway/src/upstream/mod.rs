@@ -44,6 +44,7 @@ use self::clouds::SignIn;
 use self::headers::{address, for_upstream};
 use self::health::Health;
 use self::keys::Keys;
+pub(crate) use self::waits::WaitScope;
 use self::waits::Waits;
 use crate::config::{self, CompletionBound, Sdk};
 use crate::limits::{
@@ -359,16 +360,20 @@ impl Upstream {
         self.breakers().is_some_and(|mut breakers| breakers.is_open(kind, model))
     }
 
+    /// Whether such requests keep failing, and no trial is due.
+    pub(crate) fn is_blocked_for(&self, kind: &RequestKind, model: &str) -> bool {
+        self.breakers().is_some_and(|mut breakers| breakers.would_block(kind, model, self.now_ms()))
+    }
+
     /// Whether a request should prefer other upstreams. This is so if the circuit breaker would block it, or if the
     /// upstream has asked requests of this model and size to wait.
     pub(crate) fn is_resting(&self, kind: &RequestKind, model: &str, tokens: u64) -> bool {
-        self.breakers().is_some_and(|mut breakers| breakers.would_block(kind, model, self.now_ms()))
-            || self.waits.applies_to(model, tokens, Instant::now())
+        self.is_blocked_for(kind, model) || self.waits.applies_to(model, &kind.path, tokens, Instant::now())
     }
 
-    /// Keeps requests for a model away. `tokens`: the size of the refused request, or 0 if its size does not matter.
-    pub(crate) fn pause_model(&self, model: &str, tokens: u64, wait: Duration) {
-        self.waits.add(model, tokens, wait, Instant::now());
+    /// Keeps requests for a model away.
+    pub(crate) fn pause_model(&self, model: &str, scope: WaitScope, wait: Duration) {
+        self.waits.add(model, scope, wait, Instant::now());
     }
 
     /// Records that this upstream has answered, for the circuit breaker.

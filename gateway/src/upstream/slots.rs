@@ -25,7 +25,9 @@ impl FreeSlot {
         model: &str,
         tokens: u64,
     ) -> Option<FreeSlot> {
-        if upstream.is_failing_for(kind, model) || upstream.waits.applies_to(model, tokens, Instant::now()) {
+        if upstream.is_failing_for(kind, model)
+            || upstream.waits.applies_to(model, &kind.path, tokens, Instant::now())
+        {
             return None;
         }
         Some(FreeSlot { slot: upstream.scheduler.keep_slot()?, upstream: Arc::clone(upstream) })

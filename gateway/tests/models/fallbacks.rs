@@ -5,6 +5,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use holdfast_gateway::{GatewayConfig, Upstream};
 use holdfast_proto::ledger::command::Freeze;
+use holdfast_proto::ledger::credential::Holder;
 use holdfast_proto::ledger::record::FreezeScope;
 use holdfast_proto::ledger::rules::MODEL_NAMES;
 use rand::SeedableRng;
@@ -12,6 +13,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
+use crate::api::reservations::with;
 use crate::client::Answer;
 use crate::cluster::{Cluster, eventually};
 use crate::record::rows;
@@ -392,4 +394,27 @@ async fn before_the_upgrade_a_fallback_gets_the_only_slot_too() {
         (paid(&world, "serial").await == (1, 70)).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_warns_while_a_fallback_is_asked_first() {
+    let world = World::new(PLAN).await;
+    world.set_key("ops", "hf_ops_secret", Holder::Operator).await;
+    let gateway = start(&world, &["main", "spare"], |_| {}).await;
+    let explain = async |tenant: &str| {
+        let question =
+            json!({"tenant": tenant, "route": "chat.generate", "model": "main", "amounts": {"tokens": 100}});
+        let operator = [("authorization", "Bearer hf_ops_secret")];
+        with(200, &gateway.post("/api/admin/explain", &operator, &question).await)
+    };
+    for _ in 0..5 {
+        assert_eq!(explain("acme").await["warning"], Value::Null);
+        ask(&gateway, "acme", json!({"a": "500"})).await;
+    }
+    freeze(&world, "main").await;
+    let explained = explain("acme").await;
+    let warning = explained["warning"].as_str().unwrap();
+    assert!(warning.contains("to /v1/chat/completions go first to the fallback \"spare\""), "{warning}");
+    assert_eq!(ask(&gateway, "acme", json!({})).await.headers["x-holdfast-fallback"], "spare");
+    assert_eq!(explain("beta").await["warning"], Value::Null);
 }

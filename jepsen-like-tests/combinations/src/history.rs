@@ -95,6 +95,9 @@ pub struct Settlement {
 pub struct Explained {
     pub admits_smaller: bool,
     pub admits_larger: bool,
+    /// It has warned that a fallback is asked first.
+    #[serde(default)]
+    pub names_fallback: bool,
 }
 
 /// A request that has reached a provider.

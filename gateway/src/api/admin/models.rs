@@ -66,7 +66,7 @@ documents! {
         /// Whether it leaves the models that other upstreams name to them
         other_models: bool = upstream.config.other_models == Some(true),
         aliases: Vec<String> = upstream.config.aliases.keys().cloned().collect(),
-        /// Whether its circuit breaker is open at this gateway
+        /// Whether a model has opened one of its circuit breakers at this gateway, and no model has answered since
         failing: bool = upstream.is_failing(),
         /// The attempts of this gateway in the last 15 minutes, at most the last 1000
         attempts: u64 = health.attempts,

@@ -20,7 +20,7 @@ use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::admit::reserve::Hold;
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
 use crate::proxy::relay::reply::{Caller, ReplyTail};
-use crate::upstream::{RequestKind, is_of_account};
+use crate::upstream::{RequestKind, WaitScope, is_of_account};
 
 /// How the attempts under one reservation have ended.
 enum RoundEnd {
@@ -195,7 +195,12 @@ fn blame_upstream(
     }
     failed.upstream.record_failure(kind, failed.model(), label);
     if let Some(wait) = retry_after.filter(|_| kind.runs_model) {
-        failed.upstream.pause_model(failed.model(), if label == "overloaded" { turn.cost } else { 0 }, wait);
+        let scope = if label == "overloaded" {
+            WaitScope::Size(turn.cost)
+        } else {
+            WaitScope::Path(kind.path.clone())
+        };
+        failed.upstream.pause_model(failed.model(), scope, wait);
     }
 }
 

@@ -86,7 +86,10 @@ pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
                 && limit.upstream.is_none()
                 && evidence.may_be_full(limit, trace)
         });
-        if !explained.admits_smaller && !explained.admits_larger && !trace.attempts.is_empty() && !has_rate {
+        let has_unexplained_attempt = trace.attempts.iter().any(|attempt| {
+            !explained.names_fallback || !evidence.list_roles(trace, attempt).contains(&Role::Fallback)
+        });
+        if !explained.admits_smaller && !explained.admits_larger && has_unexplained_attempt && !has_rate {
             verdict.report_call("served", trace, "explain refuses it, and it is served".to_owned());
         }
     }

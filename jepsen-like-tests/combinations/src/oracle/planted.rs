@@ -236,7 +236,7 @@ const PLANTS: &[(&str, Plant)] = &[
         Some(())
     }),
     ("explain_agrees/served", |site| {
-        let refuses = Explained { admits_smaller: false, admits_larger: false };
+        let refuses = Explained { admits_smaller: false, admits_larger: false, names_fallback: false };
         site.history.calls[site.call].explained.as_mut().map(|explained| *explained = refuses)
     }),
     ("explain_agrees/insufficient_quota", |site| site.refuse(429, "insufficient_quota", Some(TOTAL))),

@@ -48,14 +48,18 @@ impl World {
         let estimate = request.bound_prompt_estimate();
         let smaller = self.explain(request, *estimate.start()).await;
         let larger = self.explain(request, *estimate.end()).await;
-        let explained = smaller
-            .zip(larger)
-            .map(|(admits_smaller, admits_larger)| Explained { admits_smaller, admits_larger });
+        let explained = smaller.zip(larger).and_then(|(smaller, larger)| {
+            let warning = larger["warning"].as_str().unwrap_or_default();
+            Some(Explained {
+                admits_smaller: read_decision(request, &smaller)?,
+                admits_larger: read_decision(request, &larger)?,
+                names_fallback: warning.contains(" go first to the fallback "),
+            })
+        });
         self.call(number, 0, request.gateway, explained).await;
     }
 
-    /// Whether the admin API says that this request would pass. `None` if it cannot say, as for a removed key.
-    async fn explain(&self, request: &Request, prompt_tokens: u64) -> Option<bool> {
+    async fn explain(&self, request: &Request, prompt_tokens: u64) -> Option<serde_json::Value> {
         let question = json!({
             "key": request.caller.key,
             "route": ROUTE,
@@ -70,15 +74,7 @@ impl World {
             "/api/admin/explain",
             &question,
         );
-        let explanation = asking.await?.parse();
-        // The warning has the decision for plain tokens, if that differs.
-        let holds_plain = request.entry == Entry::Background || request.entry.is_program();
-        let warning = explanation["warning"].as_str().filter(|_| holds_plain).unwrap_or_default();
-        if let Some((_, outcome)) = warning.split_once(" on the rates, and would be ") {
-            return Some(outcome == "admitted");
-        }
-        // A dry run shows what the limits would decide, and refuses nothing.
-        Some(explanation["admitted"].as_bool()? || explanation["lane"] == "shadow")
+        Some(asking.await?.parse())
     }
 
     async fn call(&self, number: usize, call: usize, gateway: usize, explained: Option<Explained>) {
@@ -195,4 +191,16 @@ fn write_body(number: usize, request: &Request) -> (&'static str, Value) {
         body["stream"] = true.into();
     }
     (path, body)
+}
+
+/// Whether the admin API says that this request would pass. `None` if it cannot say, as for a removed key.
+fn read_decision(request: &Request, explanation: &serde_json::Value) -> Option<bool> {
+    // The warning has the decision for plain tokens, if that differs.
+    let holds_plain = request.entry == Entry::Background || request.entry.is_program();
+    let warning = explanation["warning"].as_str().filter(|_| holds_plain).unwrap_or_default();
+    if let Some((_, outcome)) = warning.split_once(" on the rates, and would be ") {
+        return Some(outcome == "admitted");
+    }
+    // A dry run shows what the limits would decide, and refuses nothing.
+    Some(explanation["admitted"].as_bool()? || explanation["lane"] == "shadow")
 }

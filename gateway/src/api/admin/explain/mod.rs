@@ -1,6 +1,7 @@
 //! The handler of the admin API that explains whether this gateway would admit a given request, and why. It reserves
 //! nothing.
 
+mod fallbacks;
 pub(super) mod prediction;
 
 use holdfast_client::{Amounts, Key, SentLabels, Unit, v1};
@@ -28,7 +29,7 @@ documents! {
         currency: Option<String> = currency,
         /// A limit counts money, and the model has no price. This gateway forwards no such request
         unpriced: bool = is_unpriced,
-        /// The question names no key, and its user is a frozen or removed person. Or a program that reserves by itself would get another decision. Each warning has its own line
+        /// The question names no key, and its user is a frozen or removed person. Or a program that reserves by itself would get another decision. Or a fallback would be asked first. Each warning has its own line
         warning: Option<String> = warning,
     }
 }
@@ -90,7 +91,9 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
     } else {
         warnings.extend(answer.person_warning.take());
     }
-    if answer.decision != ledger_decision {
+    if answer.decision == ledger_decision {
+        warnings.extend(trial.check_fallbacks(&request));
+    } else {
         answer.stop = None;
     }
     // Rates do not matter in a dry run, or if the key or the model is refused.

@@ -13,6 +13,7 @@ use holdfast_proto::ledger::command::Request;
 use crate::answer::{ErrorAnswer, check_model, format_for_message};
 use crate::api::admin::call::Call;
 use crate::api::admin::problem::Problem;
+use crate::config::PathRule;
 use crate::forecast::{
     QuotaTarget, Reserver, TokenForecast, describe_other_decision, forecast_first_turn, predict_rate_tokens,
 };
@@ -42,7 +43,7 @@ pub(in crate::api::admin) struct Prediction {
 }
 
 /// What the proxy does with a model on a route.
-enum Forwarding {
+pub(super) enum Forwarding {
     /// It has no path for the route, or no upstream supports the API of such a path.
     NoRoute,
     NoUpstream,
@@ -56,8 +57,7 @@ impl Trial<'_> {
     /// visitor may see this subject, and lists the limits.
     pub(in crate::api::admin) async fn predict(&self, request: Request) -> Result<Prediction, Problem> {
         let Some(model) = request.model.clone() else { return self.predict_unforwarded(request).await };
-        let region = request.region.clone().or_else(|| self.call.api.config.region_name());
-        let forwarded = Request { region, ..request.clone() };
+        let forwarded = self.add_region(&request);
         match self.find_candidates(&forwarded, model.as_str()) {
             Forwarding::NoRoute => self.predict_unforwarded(request).await,
             Forwarding::NoUpstream => {
@@ -75,43 +75,49 @@ impl Trial<'_> {
         }
     }
 
+    /// A forwarded request has the gateway's region by default.
+    pub(super) fn add_region(&self, request: &Request) -> Request {
+        let region = request.region.clone().or_else(|| self.call.api.config.region_name());
+        Request { region, ..request.clone() }
+    }
+
     /// A route may have paths of several APIs. The first path on which the caller can use the model counts.
     fn find_candidates(&self, request: &Request, name: &str) -> Forwarding {
-        let upstreams = Arc::clone(&self.call.api.upstreams.borrow());
-        let allowed = self.policy.allowed_models(request, &self.labels);
-        let models = RequestedModels { policy: self.policy, request, name, further: &[] };
-        let mut is_forwarded = false;
-        let mut refusal = None;
-        for rule in self.call.api.config.forwarded() {
-            if !rule.is_for_models() || rule.route != request.route.as_str() {
-                continue;
-            }
-            let api = rule.api().unwrap_or(DEFAULT_API);
-            let affinity = UpstreamAffinity { fits_hosted: vertex::serves(&rule.path), ..Default::default() };
-            is_forwarded |= upstreams.list_supporting(api, affinity).next().is_some();
-            let Ok(mut serving) = upstreams.for_model(api, name, affinity) else { continue };
-            match keep_allowed(&allowed, &mut serving, std::iter::once(name))
-                .and_then(|()| models.name_each(serving))
-            {
-                Ok(mut candidates) => {
-                    let kind = RequestKind {
-                        tenant: request.tenant.clone(),
-                        path: rule.path.as_str().into(),
-                        runs_model: true,
-                    };
-                    let tokens = request.amounts.get(Unit::Tokens).unwrap_or(0).max(1);
-                    candidates.sort_by_cached_key(|(upstream, _)| {
-                        upstream.is_resting(&kind, upstream.config.model_for(name), tokens)
-                    });
-                    return Forwarding::Candidates(candidates, rule.form);
-                }
-                Err(error) => refusal = refusal.or(Some(error)),
+        let mut failure = Forwarding::NoRoute;
+        for rule in self.list_paths(request) {
+            match self.find_on_path(request, name, &rule) {
+                found @ Forwarding::Candidates(..) => return found,
+                Forwarding::NoRoute => {}
+                _ if matches!(failure, Forwarding::Refused(_)) => {}
+                other => failure = other,
             }
         }
-        match refusal {
-            Some(error) => Forwarding::Refused(error),
-            None if is_forwarded => Forwarding::NoUpstream,
-            None => Forwarding::NoRoute,
+        failure
+    }
+
+    pub(super) fn list_paths(&self, request: &Request) -> impl Iterator<Item = PathRule> {
+        let rules = self.call.api.config.forwarded().into_iter();
+        rules.filter(|rule| rule.is_for_models() && rule.route == request.route.as_str())
+    }
+
+    pub(super) fn find_on_path(&self, request: &Request, name: &str, rule: &PathRule) -> Forwarding {
+        let upstreams = Arc::clone(&self.call.api.upstreams.borrow());
+        let api = rule.api().unwrap_or(DEFAULT_API);
+        let affinity = UpstreamAffinity { fits_hosted: vertex::serves(&rule.path), ..Default::default() };
+        let Ok(mut serving) = upstreams.for_model(api, name, affinity) else {
+            let is_forwarded = upstreams.list_supporting(api, affinity).next().is_some();
+            return if is_forwarded { Forwarding::NoUpstream } else { Forwarding::NoRoute };
+        };
+        let allowed = self.policy.allowed_models(request, &self.labels);
+        let models = RequestedModels { policy: self.policy, request, name, further: &[] };
+        match keep_allowed(&allowed, &mut serving, std::iter::once(name))
+            .and_then(|()| models.name_each(serving))
+        {
+            Ok(mut candidates) => {
+                candidates.sort_by_cached_key(|(upstream, _)| is_resting(upstream, request, name, rule));
+                Forwarding::Candidates(candidates, rule.form)
+            }
+            Err(error) => Forwarding::Refused(error),
         }
     }
 
@@ -210,6 +216,13 @@ impl Trial<'_> {
         let client = self.call.client.with_labels(self.labels.clone()).with_other_names(&request.other_names);
         Ok(client.with_rate_tokens(rate_tokens).explain_with(&request.plain.into(), lines).await?)
     }
+}
+
+pub(super) fn is_resting(upstream: &Upstream, request: &Request, name: &str, rule: &PathRule) -> bool {
+    let kind =
+        RequestKind { tenant: request.tenant.clone(), path: rule.path.as_str().into(), runs_model: true };
+    let tokens = request.amounts.get(Unit::Tokens).unwrap_or(0).max(1);
+    upstream.is_resting(&kind, upstream.config.model_for(name), tokens)
 }
 
 /// `None`: the request would pass. A dry run (the shadow lane) refuses nothing.
