@@ -401,20 +401,44 @@ async fn explain_warns_while_a_fallback_is_asked_first() {
     let world = World::new(PLAN).await;
     world.set_key("ops", "hf_ops_secret", Holder::Operator).await;
     let gateway = start(&world, &["main", "spare"], |_| {}).await;
-    let explain = async |tenant: &str| {
-        let question =
-            json!({"tenant": tenant, "route": "chat.generate", "model": "main", "amounts": {"tokens": 100}});
-        let operator = [("authorization", "Bearer hf_ops_secret")];
-        with(200, &gateway.post("/api/admin/explain", &operator, &question).await)
-    };
     for _ in 0..5 {
-        assert_eq!(explain("acme").await["warning"], Value::Null);
+        assert_eq!(explain(&gateway, "acme", "main").await["warning"], Value::Null);
         ask(&gateway, "acme", json!({"a": "500"})).await;
     }
     freeze(&world, "main").await;
-    let explained = explain("acme").await;
+    let explained = explain(&gateway, "acme", "main").await;
     let warning = explained["warning"].as_str().unwrap();
-    assert!(warning.contains("to /v1/chat/completions go first to the fallback \"spare\""), "{warning}");
+    assert!(warning.contains("to /v1/chat/completions may go first to the fallback \"spare\""), "{warning}");
     assert_eq!(ask(&gateway, "acme", json!({})).await.headers["x-holdfast-fallback"], "spare");
-    assert_eq!(explain("beta").await["warning"], Value::Null);
+    assert_eq!(explain(&gateway, "beta", "main").await["warning"], Value::Null);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resting_model_of_an_alias_is_tried_if_a_limit_refuses_the_next_one() {
+    let world = World::new(PLAN).await;
+    world.set_key("ops", "hf_ops_secret", Holder::Operator).await;
+    let gateway = start(&world, &["main", "spare"], |config| {
+        for upstream in &mut config.upstreams {
+            upstream.aliases.insert("duo".into(), upstream.models[0].clone());
+        }
+    })
+    .await;
+    let send = async |orders: Value| {
+        let body = json!({"model": "duo", "max_tokens": 100, "messages": [], "metadata": orders});
+        gateway.post("/v1/chat/completions", &[("x-tenant", "no-spare")], &body).await
+    };
+    for _ in 0..6 {
+        assert_eq!(send(json!({"a": "500"})).await.status, 502);
+    }
+    assert_eq!(explain(&gateway, "no-spare", "duo").await["admitted"], true);
+    assert_eq!(send(json!({})).await.document()["id"], "a");
+}
+
+async fn explain(gateway: &RunningGateway, tenant: &str, model: &str) -> Value {
+    let question =
+        json!({"tenant": tenant, "route": "chat.generate", "model": model, "amounts": {"tokens": 100}});
+    with(
+        200,
+        &gateway.post("/api/admin/explain", &[("authorization", "Bearer hf_ops_secret")], &question).await,
+    )
 }

@@ -118,10 +118,11 @@ impl Dispatch {
         let candidates = &mut self.routed.candidates;
         candidates.skip(group);
         let is_frozen = refusal.refusal_reason() == Some(Reason::Frozen);
-        let has_other_model =
-            candidates.iter().any(|other| other.group.rank == 0 && (is_frozen || other.was_full));
+        let has_other_model = candidates
+            .iter()
+            .any(|other| other.group.rank == 0 && (is_frozen || other.was_full || other.is_preferred));
         // A refusal of the requested name ends the request. The exceptions: only one of the name's models is frozen, the request
-        // has only spilled over from a model whose quota is full, or an upstream has already failed.
+        // has only spilled over from a model that rests or whose quota is full, or an upstream has already failed.
         if group.rank == 0 && !has_other_model && !self.error.has_failure() {
             candidates.clear();
         }

@@ -14,31 +14,34 @@ impl Trial<'_> {
         self.list_paths(request).filter(|rule| self.is_postponed(request, name, rule)).find_map(|rule| {
             let fallback = fallbacks.iter().find(|fallback| self.has_working_upstream(request, fallback, &rule))?;
             Some(format!(
-                "the model {name:?} is failing or overloaded at this gateway. For now, requests such as those to {} go first \
+                "the model {name:?} is failing or overloaded at this gateway. For now, requests such as those to {} may go first \
                  to the fallback {fallback:?}, and only its limits and freezes apply there. Ask about that model too",
                 rule.path
             ))
         })
     }
 
-    /// Whether only resting candidates of this name are left, once the ledger has refused its frozen models.
+    /// Whether only resting candidates of this name may be left, once the ledger has refused its other models.
     fn is_postponed(&self, request: &Request, name: &str, rule: &PathRule) -> bool {
-        let Forwarding::Candidates(candidates, _) = self.find_on_path(request, name, rule) else {
+        let Forwarding::Candidates(candidates) = self.find_on_path(request, name, rule) else {
             return false;
         };
         let (resting, working): (Vec<_>, Vec<_>) =
-            candidates.iter().partition(|(upstream, _)| is_resting(upstream, request, name, rule));
+            candidates.ordered.iter().partition(|(upstream, _)| is_resting(upstream, request, name, rule));
         let admission = &self.call.api.admission;
         let are_frozen = working.iter().all(|(upstream, _)| {
             admission.is_model_frozen(request, &self.labels, upstream.config.model_for(name))
         });
-        are_frozen && resting.iter().any(|(_, names)| working.iter().all(|(_, frozen)| frozen != names))
+        resting
+            .iter()
+            .filter(|(_, names)| working.iter().all(|(_, other)| other != names))
+            .any(|(_, names)| are_frozen || Some(names) == candidates.preferred.as_ref())
     }
 
     fn has_working_upstream(&self, request: &Request, name: &str, rule: &PathRule) -> bool {
-        let Forwarding::Candidates(candidates, _) = self.find_on_path(request, name, rule) else {
+        let Forwarding::Candidates(candidates) = self.find_on_path(request, name, rule) else {
             return false;
         };
-        candidates.iter().any(|(upstream, _)| !is_resting(upstream, request, name, rule))
+        candidates.ordered.iter().any(|(upstream, _)| !is_resting(upstream, request, name, rule))
     }
 }

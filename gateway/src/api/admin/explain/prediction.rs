@@ -48,8 +48,15 @@ pub(super) enum Forwarding {
     NoRoute,
     NoUpstream,
     Refused(ErrorAnswer),
-    /// The upstreams in the order of their attempts, each with the names of its model, and the form of the path.
-    Candidates(Vec<(Arc<Upstream>, ModelNames)>, Form),
+    Candidates(PathCandidates),
+}
+
+pub(super) struct PathCandidates {
+    /// The upstreams in the order of their attempts, each with the names of its model.
+    pub(super) ordered: Vec<(Arc<Upstream>, ModelNames)>,
+    /// The model that would be first if no upstream were resting.
+    pub(super) preferred: Option<ModelNames>,
+    form: Form,
 }
 
 impl Trial<'_> {
@@ -69,8 +76,8 @@ impl Trial<'_> {
                 let prediction = self.predict_unforwarded(forwarded).await?;
                 Ok(Prediction { model_refusal: Some(convert_refusal(&error)), ..prediction })
             }
-            Forwarding::Candidates(candidates, form) => {
-                self.predict_forwarded(forwarded, model.as_str(), candidates, form).await
+            Forwarding::Candidates(candidates) => {
+                self.predict_forwarded(forwarded, model.as_str(), candidates).await
             }
         }
     }
@@ -114,21 +121,21 @@ impl Trial<'_> {
             .and_then(|()| models.name_each(serving))
         {
             Ok(mut candidates) => {
+                let preferred = candidates.first().map(|(_, names)| names.clone());
                 candidates.sort_by_cached_key(|(upstream, _)| is_resting(upstream, request, name, rule));
-                Forwarding::Candidates(candidates, rule.form)
+                Forwarding::Candidates(PathCandidates { ordered: candidates, preferred, form: rule.form })
             }
             Err(error) => Forwarding::Refused(error),
         }
     }
 
-    /// Asks for one group of candidates after the other, until one is not frozen. Weights are ignored, since they choose by the
-    /// conversation.
+    /// Asks for one group of candidates after the other, as long as the proxy would go on after a refusal. Weights are
+    /// ignored, since they choose by the conversation.
     async fn predict_forwarded(
         &self,
         request: Request,
         name: &str,
-        mut candidates: Vec<(Arc<Upstream>, ModelNames)>,
-        form: Form,
+        PathCandidates { ordered: mut candidates, preferred, form }: PathCandidates,
     ) -> Result<Prediction, Problem> {
         // Embeddings and media have no completion that may be shorter than its maximum.
         let usual_completion =
@@ -153,9 +160,13 @@ impl Trial<'_> {
             let is_unpriced = counts_money && price.is_none();
             let rate_tokens = predict_rate_tokens(self.policy, &named, self.prompt_tokens, usual_completion);
             let answer = self.ask_ledger(named.clone(), rate_tokens, lines).await?;
+            let refusal = find_refusal(&answer);
             let is_frozen =
-                find_refusal(&answer).is_some_and(|refusal| refusal.reason == ErrorReason::RejectedFrozen);
-            if is_unpriced || !is_frozen || candidates.is_empty() {
+                refusal.as_ref().is_some_and(|refusal| refusal.reason == ErrorReason::RejectedFrozen);
+            let is_refused = is_unpriced || (refusal.is_some() && answer.stop.is_none());
+            let has_preferred = candidates.iter().any(|(_, other)| Some(other) == preferred.as_ref());
+            let goes_on = (is_frozen && !is_unpriced) || (is_refused && has_preferred);
+            if !goes_on || candidates.is_empty() {
                 let likely_request = rate_tokens.and(Some(named));
                 return Ok(Prediction { answer, model_refusal: None, is_unpriced, likely_request });
             }
@@ -221,7 +232,8 @@ impl Trial<'_> {
 pub(super) fn is_resting(upstream: &Upstream, request: &Request, name: &str, rule: &PathRule) -> bool {
     let kind =
         RequestKind { tenant: request.tenant.clone(), path: rule.path.as_str().into(), runs_model: true };
-    let tokens = request.amounts.get(Unit::Tokens).unwrap_or(0).max(1);
+    // A request of unknown size does not count as small.
+    let tokens = request.amounts.get(Unit::Tokens).filter(|tokens| *tokens > 0).unwrap_or(u64::MAX);
     upstream.is_resting(&kind, upstream.config.model_for(name), tokens)
 }
 
