@@ -98,3 +98,26 @@ test("with a plan for models, the first page says that no provider is set", asyn
   await admin.open("models", "Models");
   await admin.leaves();
 });
+
+test("a request is lost until its end is reported", async (context) => {
+  const { up, admin } = await begin(context, "--plan=api");
+  const { document } = await up.holdfast("plan", "get");
+  const plan = join(process.env.WORK, "short-deadline.yaml");
+  writeFileSync(plan, document.replaceAll(/(usage_deadline|settle_unknown_after): 1m/g, "$1: 1s"));
+  await up.holdfast("plan", "apply", plan);
+
+  // The first step's request starts, but its settlement is held back.
+  await admin.page.route("**/settle", (route) => route.fulfill({ json: {} }));
+  const settling = admin.page.waitForRequest("**/settle");
+  await admin.press("Create key");
+  await admin.press("Send request");
+  const settle = await settling;
+  const view = (await admin.find("link", "See the request").getAttribute("href")).slice(2);
+  await admin.awaits(view, "Request", "did not report its end in time");
+
+  const headers = { authorization: settle.headers().authorization, "content-type": "application/json" };
+  const late = await fetch(settle.url(), { method: "POST", headers, body: JSON.stringify({ used: { tokens: 20 } }) });
+  assert.equal(late.status, 200);
+  await admin.awaits(view, "Request", "Its end was reported too late");
+  assert.doesNotMatch(await admin.page.locator("body").innerText(), /Its gateway stopped/);
+});
