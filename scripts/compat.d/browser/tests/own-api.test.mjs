@@ -113,6 +113,8 @@ test("a request is lost until its end is reported", async (context) => {
   await admin.press("Send request");
   const settle = await settling;
   const view = (await admin.find("link", "See the request").getAttribute("href")).slice(2);
+  // The request has no row until its deadlines have passed.
+  admin.expects(/\/api\/admin\/(usage\/requests|errors)\/.*status of 404/);
   await admin.awaits(view, "Request", "did not report its end in time");
 
   const headers = { authorization: settle.headers().authorization, "content-type": "application/json" };
