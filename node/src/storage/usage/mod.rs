@@ -6,7 +6,6 @@
 
 mod block;
 mod index;
-mod index_files;
 mod ranges;
 mod segment;
 mod segments;
