@@ -28,7 +28,6 @@ use axum::http::HeaderValue;
 use axum::http::header::USER_AGENT;
 use axum::response::Response;
 
-pub(crate) use self::admit::candidates::{Candidate, Candidates, Group};
 use self::dispatch::begin;
 use self::receive::body::receive_body;
 use self::receive::identify::identify;

@@ -351,25 +351,24 @@ impl Upstream {
     }
 
     /// Whether a model keeps failing at this upstream, and none answers. One tenant can cause that, so it must move no request.
-    pub(crate) fn is_shown_as_failing(&self) -> bool {
+    pub(crate) fn is_failing(&self) -> bool {
         self.breakers().is_some_and(|breakers| breakers.is_failing)
     }
 
     /// Whether such requests keep failing at this upstream.
-    pub(crate) fn has_open_breaker(&self, kind: &RequestKind, model: &str) -> bool {
+    pub(crate) fn is_failing_for(&self, kind: &RequestKind, model: &str) -> bool {
         self.breakers().is_some_and(|mut breakers| breakers.is_open(kind, model))
     }
 
     /// Whether such requests keep failing, and no trial is due.
-    pub(crate) fn has_blocking_breaker(&self, kind: &RequestKind, model: &str) -> bool {
+    pub(crate) fn is_blocked_for(&self, kind: &RequestKind, model: &str) -> bool {
         self.breakers().is_some_and(|mut breakers| breakers.would_block(kind, model, self.now_ms()))
     }
 
     /// Whether a request should prefer other upstreams. This is so if the circuit breaker would block it, or if the
     /// upstream has asked requests of this model and size to wait.
     pub(crate) fn is_resting(&self, kind: &RequestKind, model: &str, tokens: u64) -> bool {
-        self.has_blocking_breaker(kind, model)
-            || self.waits.applies_to(model, &kind.path, tokens, Instant::now())
+        self.is_blocked_for(kind, model) || self.waits.applies_to(model, &kind.path, tokens, Instant::now())
     }
 
     /// Keeps requests for a model away.

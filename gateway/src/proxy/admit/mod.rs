@@ -150,12 +150,7 @@ fn choose_candidates(
         models.list_candidates(services, incoming, upstreams, keys.may_change_model).inspect_err(
             |error| services.refusal_log.log_refusal(&incoming.request.tenant, incoming.model(), error),
         )?;
-    let mut candidates = Candidates::new(candidates, keys);
-    // The estimate of a batch changes its request, so no other group can follow a refusal.
-    if !runs_anywhere && let Some(group) = candidates.choose_next().map(|first| first.group.clone()) {
-        candidates.commit_to(&group);
-    }
-    Ok((models, candidates))
+    Ok((models, Candidates::new(candidates, keys)))
 }
 
 /// Whether any upstream of its model can answer a request to this path. Batches and files belong to one upstream.

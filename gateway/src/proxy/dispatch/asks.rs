@@ -72,7 +72,6 @@ impl Dispatch {
             let pause = match self.ask_next(&mut asks).await {
                 Ok(Some(hold)) => {
                     self.error.forget_refused_ask();
-                    self.routed.candidates.commit_to(&hold.own.group);
                     break Some(hold);
                 }
                 Ok(None) => {

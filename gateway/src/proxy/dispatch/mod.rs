@@ -113,14 +113,18 @@ impl Dispatch {
         }
     }
 
-    /// Leaves out candidates that must not run, and notes why.
+    /// Leaves out candidates that must not run. A refusal alone never causes a fallback.
     fn skip_refused(&mut self, group: &Group, refusal: ErrorAnswer) {
         let candidates = &mut self.routed.candidates;
+        candidates.skip(group);
         let is_frozen = refusal.refusal_reason() == Some(Reason::Frozen);
-        if self.error.has_failure() {
-            candidates.skip(group);
-        } else {
-            candidates.skip_refused(group, is_frozen);
+        let has_other_model = candidates
+            .iter()
+            .any(|other| other.group.rank == 0 && (is_frozen || other.was_full || other.is_preferred));
+        // A refusal of the requested name ends the request. The exceptions: only one of the name's models is frozen, the request
+        // has only spilled over from a model that rests or whose quota is full, or an upstream has already failed.
+        if group.rank == 0 && !has_other_model && !self.error.has_failure() {
+            candidates.clear();
         }
         self.error.add_refusal(candidates.is_primary(group), refusal);
         self.attempts.push(v1::UsageAttempt {
