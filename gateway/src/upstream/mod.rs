@@ -3,6 +3,7 @@
 
 mod answers;
 mod breakers;
+pub(crate) mod candidates;
 mod clouds;
 mod error_texts;
 pub(crate) mod headers;
@@ -60,7 +61,6 @@ pub(crate) use models::{RequestedModels, keep_allowed};
 pub(crate) use outages::OutageReporter;
 pub(crate) use quotas::warn_of_unused_limits;
 pub(crate) use selection::{IdSigner, MODELS_PATH, Target, UpstreamAffinity, Upstreams, model_in_path};
-pub(crate) use sharing::{Assignment, UpstreamState, order_by_weight};
 pub(crate) use slots::{FreeSlot, busy_error, no_slot_error};
 pub(crate) use unknown_operations::{counts_tokens, is_optional_call, may_lack_path};
 
@@ -94,7 +94,7 @@ pub(crate) struct Upstream {
     health: Arc<Mutex<Health>>,
     /// The waits that the upstream has asked for with `Retry-After`.
     waits: Waits,
-    /// The number of its [`Assignment`]s.
+    /// The number of its [`sharing::Assignment`]s.
     assigned: AtomicU32,
     /// For each resource, such as `chat`, the form of path that has worked: the gateway's own, or that of an SDK.
     path_forms: Cache<String, Option<Sdk>>,
@@ -351,24 +351,25 @@ impl Upstream {
     }
 
     /// Whether a model keeps failing at this upstream, and none answers. One tenant can cause that, so it must move no request.
-    pub(crate) fn is_failing(&self) -> bool {
+    pub(crate) fn is_shown_as_failing(&self) -> bool {
         self.breakers().is_some_and(|breakers| breakers.is_failing)
     }
 
     /// Whether such requests keep failing at this upstream.
-    pub(crate) fn is_failing_for(&self, kind: &RequestKind, model: &str) -> bool {
+    pub(crate) fn has_open_breaker(&self, kind: &RequestKind, model: &str) -> bool {
         self.breakers().is_some_and(|mut breakers| breakers.is_open(kind, model))
     }
 
     /// Whether such requests keep failing, and no trial is due.
-    pub(crate) fn is_blocked_for(&self, kind: &RequestKind, model: &str) -> bool {
+    pub(crate) fn has_blocking_breaker(&self, kind: &RequestKind, model: &str) -> bool {
         self.breakers().is_some_and(|mut breakers| breakers.would_block(kind, model, self.now_ms()))
     }
 
     /// Whether a request should prefer other upstreams. This is so if the circuit breaker would block it, or if the
     /// upstream has asked requests of this model and size to wait.
     pub(crate) fn is_resting(&self, kind: &RequestKind, model: &str, tokens: u64) -> bool {
-        self.is_blocked_for(kind, model) || self.waits.applies_to(model, &kind.path, tokens, Instant::now())
+        self.has_blocking_breaker(kind, model)
+            || self.waits.applies_to(model, &kind.path, tokens, Instant::now())
     }
 
     /// Keeps requests for a model away.

@@ -25,7 +25,7 @@ impl FreeSlot {
         model: &str,
         tokens: u64,
     ) -> Option<FreeSlot> {
-        if upstream.is_failing_for(kind, model)
+        if upstream.has_open_breaker(kind, model)
             || upstream.waits.applies_to(model, &kind.path, tokens, Instant::now())
         {
             return None;

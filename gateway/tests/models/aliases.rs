@@ -142,7 +142,8 @@ async fn a_request_never_runs_past_a_limit_that_its_name_does_not_fit() {
         };
         statuses.push(answer.status.as_u16());
     }
-    assert_eq!(statuses, [200, 502, 502, 502, 502, 200, 429, 429]);
+    // When that limit is spent, the failing one is tried again.
+    assert_eq!(statuses, [200, 502, 502, 502, 502, 200, 502, 502]);
     assert_eq!((spare.count(), world.used("acme", "of-huge").await), (2, 2));
 }
 

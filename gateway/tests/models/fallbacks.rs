@@ -413,25 +413,67 @@ async fn explain_warns_while_a_fallback_is_asked_first() {
     assert_eq!(explain(&gateway, "beta", "main").await["warning"], Value::Null);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_resting_model_of_an_alias_is_tried_if_a_limit_refuses_the_next_one() {
-    let world = World::new(PLAN).await;
+/// A gateway whose alias `any` has these models.
+async fn start_with_alias(world: &World, models: &[&str]) -> RunningGateway {
     world.set_key("ops", "hf_ops_secret", Holder::Operator).await;
-    let gateway = start(&world, &["main", "spare"], |config| {
+    start(world, models, |config| {
         for upstream in &mut config.upstreams {
-            upstream.aliases.insert("duo".into(), upstream.models[0].clone());
+            upstream.aliases.insert("any".into(), upstream.models[0].clone());
         }
     })
-    .await;
-    let send = async |orders: Value| {
-        let body = json!({"model": "duo", "max_tokens": 100, "messages": [], "metadata": orders});
-        gateway.post("/v1/chat/completions", &[("x-tenant", "no-spare")], &body).await
-    };
-    for _ in 0..6 {
-        assert_eq!(send(json!({"a": "500"})).await.status, 502);
+    .await
+}
+
+async fn ask_alias(gateway: &RunningGateway, tenant: &str, key: Option<&str>, orders: Value) -> Answer {
+    let body = json!({"model": "any", "max_tokens": 100, "messages": [], "metadata": orders});
+    let mut headers = vec![("x-tenant", tenant)];
+    headers.extend(key.map(|key| ("idempotency-key", key)));
+    gateway.post("/v1/chat/completions", &headers, &body).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resting_model_of_an_alias_is_tried_if_a_limit_refuses_the_next_one() {
+    let plan = PLAN.replace("'no-main*' }, period: { limit: 0", "'no-spare*' }, period: { limit: 1 USD");
+    let world = World::new(&plan).await;
+    let gateway = start_with_alias(&world, &["main", "spare"]).await;
+    for (tenant, key) in [("no-spare", None), ("no-spare-keyed", Some("once"))] {
+        for _ in 0..6 {
+            assert_eq!(ask_alias(&gateway, tenant, None, json!({"a": "500"})).await.status, 502);
+        }
+        assert_eq!(explain(&gateway, tenant, "any").await["admitted"], true);
+        let answer = ask_alias(&gateway, tenant, key, json!({})).await;
+        assert_eq!(answer.document()["id"], "a", "{tenant}: {}", answer.text);
+        assert_eq!(paid(&world, tenant).await, (1, 7));
     }
-    assert_eq!(explain(&gateway, "no-spare", "duo").await["admitted"], true);
-    assert_eq!(send(json!({})).await.document()["id"], "a");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_with_a_key_stays_with_the_model_that_it_was_admitted_for() {
+    let plan = PLAN.replace(", tenant: 'no-main*'", "").replace(", tenant: 'no-spare*'", "");
+    let world = World::new(&plan.replace("limit: 0,", "limit: 1 USD,")).await;
+    let gateway = start_with_alias(&world, &["main", "spare"]).await;
+    for _ in 0..5 {
+        assert_eq!(ask_alias(&gateway, "acme", None, json!({"a": "500"})).await.document()["id"], "b");
+    }
+    let answer = ask_alias(&gateway, "acme", Some("once"), json!({"a": "504", "b": "504"})).await;
+    assert_eq!(answer.status, 502, "{}", answer.text);
+    assert_eq!(paid(&world, "acme").await.0, 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resting_model_behind_a_frozen_one_is_tried_too() {
+    let world = World::new(&PLAN.replace("'no-spare*'", "acme").replace("'no-main*'", "beta")).await;
+    let gateway = start_with_alias(&world, &["main", "last", "spare"]).await;
+    freeze(&world, "main").await;
+    for _ in 0..6 {
+        assert_eq!(ask_alias(&gateway, "acme", None, json!({"b": "500"})).await.status, 502);
+    }
+    assert_eq!(explain(&gateway, "acme", "any").await["admitted"], true);
+    assert_eq!(ask_alias(&gateway, "acme", None, json!({})).await.document()["id"], "b");
+
+    // A limit of the first model still ends a request.
+    assert_eq!(explain(&gateway, "beta", "any").await["admitted"], false);
+    assert!(ask_alias(&gateway, "beta", None, json!({})).await.status.is_client_error());
 }
 
 async fn explain(gateway: &RunningGateway, tenant: &str, model: &str) -> Value {

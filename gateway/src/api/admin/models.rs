@@ -67,7 +67,7 @@ documents! {
         other_models: bool = upstream.config.other_models == Some(true),
         aliases: Vec<String> = upstream.config.aliases.keys().cloned().collect(),
         /// Whether a model has opened one of its circuit breakers at this gateway, and no model has answered since
-        failing: bool = upstream.is_failing(),
+        failing: bool = upstream.is_shown_as_failing(),
         /// The attempts of this gateway in the last 15 minutes, at most the last 1000
         attempts: u64 = health.attempts,
         /// Those that have failed by the upstream's fault

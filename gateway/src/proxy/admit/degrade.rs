@@ -7,13 +7,13 @@ use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{Rewrite, Route};
 
 use super::RoutedRequest;
-use super::candidates::{Candidate, Group};
 use super::models::is_frozen;
 use super::reserve::{GroupRequest, Hold};
 use super::shorten::takes_bound;
 use crate::answer::ErrorAnswer;
 use crate::llm::degrade;
 use crate::upstream::Upstream;
+use crate::upstream::candidates::{Candidate, Group};
 
 impl RoutedRequest {
     /// Applies the changes for the tier of an admitted request. If they name a cheaper model, its candidates replace

@@ -1,7 +1,6 @@
 //! Admits a request before it is forwarded: chooses the models and upstreams that may answer it, and reserves its
 //! estimated usage in the ledger.
 
-pub(super) mod candidates;
 mod debt;
 mod degrade;
 pub(super) mod likely;
@@ -23,7 +22,6 @@ use holdfast_proto::ledger::command;
 use tracing::Span;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use self::candidates::{Candidates, OrderKeys};
 use self::models::Models;
 use self::waiting::read_waiter;
 use super::receive::free_paths::costs_nothing;
@@ -38,6 +36,7 @@ use crate::config::PathRule;
 use crate::limits::LARGE_BODY_BYTES;
 use crate::llm::{Form, PathKind, add_opening};
 use crate::upstream::Target;
+use crate::upstream::candidates::{Candidates, OrderKeys};
 
 /// A request with the upstreams and models that may answer it.
 pub(super) struct RoutedRequest {
@@ -150,7 +149,12 @@ fn choose_candidates(
         models.list_candidates(services, incoming, upstreams, keys.may_change_model).inspect_err(
             |error| services.refusal_log.log_refusal(&incoming.request.tenant, incoming.model(), error),
         )?;
-    Ok((models, Candidates::new(candidates, keys)))
+    let mut candidates = Candidates::new(candidates, keys);
+    // The estimate of a batch changes its request, so no other group can follow a refusal.
+    if !runs_anywhere && let Some(group) = candidates.choose_next().map(|first| first.group.clone()) {
+        candidates.commit_to(&group);
+    }
+    Ok((models, candidates))
 }
 
 /// Whether any upstream of its model can answer a request to this path. Batches and files belong to one upstream.

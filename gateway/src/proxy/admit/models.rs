@@ -7,10 +7,9 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::{AllowedModels, ModelNames};
+use holdfast_client::admission::engine::policy::AllowedModels;
 use holdfast_proto::ledger::ids::ModelName;
 
-use super::candidates::{Candidate, Group};
 use crate::answer::ErrorAnswer;
 use crate::limits::MODELS_PER_REQUEST_MAX;
 use crate::llm::{Body, Form};
@@ -18,6 +17,7 @@ use crate::proxy::receive::azure::deployment_in;
 use crate::proxy::receive::parse::IncomingRequest;
 use crate::proxy::receive::query;
 use crate::proxy::services::Services;
+use crate::upstream::candidates::{Candidate, Group};
 use crate::upstream::{RequestedModels, Upstream, keep_allowed, model_in_path};
 
 /// What a request needs to know of its models while it runs.
@@ -36,7 +36,7 @@ impl Models {
     }
 
     /// The candidates that the caller may use: those of the requested name at `upstreams`, then those of each fallback. Without
-    /// `may_change_model`, all share one reservation, and there is no fallback.
+    /// `may_change_model`, as many as possible share one reservation, and there is no fallback.
     ///
     /// # Errors
     /// The requested name has no candidate that the caller may use.
@@ -56,8 +56,7 @@ impl Models {
         }
         let further_names = self.list_further_names(incoming)?;
 
-        let mut group =
-            Group { rank: 0, name: incoming.request.model.clone(), ledger_names: ModelNames::default() };
+        let group = Group::new(0, incoming.request.model.clone());
         if !may_change_model {
             let main_model = is_parsed.then(|| incoming.model());
             self.keep_allowed(
@@ -70,7 +69,7 @@ impl Models {
                 {
                     upstreams.retain(|upstream| !is_frozen(services, incoming, upstream, incoming.model()));
                 }
-                group.ledger_names = find_common_names(incoming, &further_names, &mut upstreams)?;
+                return list_for_one_reservation(incoming, &group, &further_names, upstreams);
             }
             return Ok(upstreams
                 .into_iter()
@@ -84,7 +83,7 @@ impl Models {
         for (fallback, rank) in services.config.fallbacks.get(incoming.model()).into_iter().flatten().zip(1..)
         {
             let Ok(name) = fallback.parse() else { continue };
-            let group = Group { rank, name: Some(name), ledger_names: ModelNames::default() };
+            let group = Group::new(rank, Some(name));
             let upstreams = services.upstreams.for_model(incoming.api, fallback, incoming.affinity());
             if let Err(why) = upstreams.and_then(|upstreams| {
                 self.add_candidates(&mut candidates, incoming, &group, &further_names, upstreams)
@@ -108,7 +107,7 @@ impl Models {
         let name = group.name.as_ref().map_or("", ModelName::as_str);
         self.keep_allowed(&mut upstreams, std::iter::once(name).chain(others.iter().map(String::as_str)))?;
         for (upstream, ledger_names) in describe_models(incoming, name, others).name_each(upstreams)? {
-            let candidate = Candidate::new(upstream, Group { ledger_names, ..group.clone() });
+            let candidate = Candidate::new(upstream, group.with_ledger_names(ledger_names));
             if !all.iter().any(|earlier| earlier.is_same_as(&candidate)) {
                 all.push(candidate);
             }
@@ -170,28 +169,49 @@ fn describe_models<'a>(
     RequestedModels { policy: &incoming.policy, request: &incoming.request, name, further }
 }
 
-/// The names of one reservation for all upstreams. If their models have different limits, keeps only the first upstream that works, and
-/// those that fit with it.
-fn find_common_names(
+/// The candidates of a request that is admitted only once. They are one group if one reservation can count all their models.
+/// Otherwise the last group has the first upstream that works, and those that fit with it. The resting upstreams before it stay
+/// in groups of their own, in case a limit refuses that group.
+fn list_for_one_reservation(
     incoming: &IncomingRequest,
+    group: &Group,
     others: &[String],
-    upstreams: &mut Vec<Arc<Upstream>>,
-) -> Result<ModelNames, ErrorAnswer> {
+    mut upstreams: Vec<Arc<Upstream>>,
+) -> Result<Vec<Candidate>, ErrorAnswer> {
     let models = describe_models(incoming, incoming.model(), others);
-    if let Ok(name) = models.name_together(upstreams) {
-        return Ok(name);
+    let mut candidates = Vec::new();
+    while !upstreams.is_empty() {
+        let fitting = take_fitting(incoming, &models, &mut upstreams);
+        let group = match models.name_together(&fitting) {
+            Ok(names) => group.with_ledger_names(names),
+            Err(error) if candidates.is_empty() => return Err(error),
+            Err(_) => break,
+        };
+        candidates.splice(..0, fitting.into_iter().map(|upstream| Candidate::new(upstream, group.clone())));
+    }
+    Ok(candidates)
+}
+
+/// Takes the upstreams of one group. Only those that were passed over because they rest remain in `upstreams`.
+fn take_fitting(
+    incoming: &IncomingRequest,
+    models: &RequestedModels<'_>,
+    upstreams: &mut Vec<Arc<Upstream>>,
+) -> Vec<Arc<Upstream>> {
+    let mut all = std::mem::take(upstreams);
+    if models.name_together(&all).is_ok() {
+        return all;
     }
     let works = |upstream: &Arc<Upstream>| {
         !upstream.is_resting(&incoming.kind, upstream.config.model_for(incoming.model()), 0)
     };
-    let first = upstreams.iter().position(works).unwrap_or(0);
-    let mut rest = std::mem::take(upstreams);
-    upstreams.extend((first < rest.len()).then(|| rest.remove(first)));
-    for other in rest {
-        upstreams.push(other);
-        if models.name_together(upstreams).is_err() {
-            upstreams.pop();
+    let first = all.iter().position(works).unwrap_or(0);
+    let mut fitting = vec![all.remove(first)];
+    for (at, other) in all.into_iter().enumerate() {
+        fitting.push(other);
+        if models.name_together(&fitting).is_err() {
+            upstreams.extend(fitting.pop().filter(|_| at < first));
         }
     }
-    models.name_together(upstreams)
+    fitting
 }

@@ -2,9 +2,9 @@
 //! of an alias. The caller could not know that model's own maximum.
 
 use super::RoutedRequest;
-use super::candidates::{Candidate, Group};
 use crate::llm::lower_completion;
 use crate::proxy::request::parsed::ParsedRequest;
+use crate::upstream::candidates::{Candidate, Group};
 
 impl RoutedRequest {
     /// Whether the provider gets another model than the caller has named.

@@ -21,7 +21,6 @@ use holdfast_proto::ledger::plan::TokenWeights;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::RoutedRequest;
-use super::candidates::Candidate;
 use super::likely::TokenHold;
 use crate::answer::ErrorAnswer;
 use crate::forecast::{QuotaLimit, QuotaTarget, TokenForecast};
@@ -29,6 +28,7 @@ use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::Services;
 use crate::proxy::services::likely_permits::LikelyPermit;
 use crate::proxy::usage::tally::UsageTally;
+use crate::upstream::candidates::Candidate;
 use crate::upstream::{busy_error, no_slot_error};
 
 /// What the attempts under one reservation ask of their upstreams.

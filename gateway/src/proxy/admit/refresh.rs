@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use holdfast_client::{SentLabels, v1};
 
-use super::candidates::Candidates;
 use super::models::is_frozen;
 use super::{RoutedRequest, choose_candidates};
 use crate::answer::ErrorAnswer;
 use crate::proxy::receive::identify::identify_again;
 use crate::proxy::receive::labels;
 use crate::proxy::stored::Store;
+use crate::upstream::candidates::Candidates;
 
 impl RoutedRequest {
     /// Returns whether anything has changed. Earlier estimates and candidates are then out of date. `store` is the current one.

@@ -14,7 +14,6 @@ use holdfast_client::admission::engine::{
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::plan::{Price, Route};
 
-use super::candidates::{Candidate, Group};
 use super::debt::admit_despite_debt;
 use super::likely::TokenHold;
 use super::quota::{QuotaRequest, explain_quota_refusal, limits_on};
@@ -30,6 +29,7 @@ use crate::proxy::stored::batches;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::hold::find_prices;
 use crate::upstream::FreeSlot;
+use crate::upstream::candidates::{Candidate, Group};
 
 /// The request as one group of candidates gets it. It has its own copy of the body, which its admission may shorten.
 pub(crate) struct GroupRequest {

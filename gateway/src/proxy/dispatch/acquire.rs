@@ -14,10 +14,10 @@ use holdfast_client::{Slot, Turn};
 use super::Dispatch;
 use crate::answer::ErrorAnswer;
 use crate::limits::WAITS_AGAIN_MAX;
-use crate::proxy::admit::candidates::{Candidate, Group};
 use crate::proxy::admit::quota::{QuotaHold, QuotaRequest, explain_quota_refusal};
 use crate::proxy::relay::reply::Caller;
 use crate::upstream::FreeSlot;
+use crate::upstream::candidates::{Candidate, Group};
 
 /// What each attempt under one reservation needs.
 #[derive(Clone, Copy)]

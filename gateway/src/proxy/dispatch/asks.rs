@@ -12,10 +12,10 @@ use super::Dispatch;
 use super::waiting::LineWait;
 use crate::answer::ErrorAnswer;
 use crate::limits::FULL_QUOTA_PAUSE;
-use crate::proxy::admit::candidates::{Candidate, Candidates};
 use crate::proxy::admit::reserve::{GroupRequest, Hold};
 use crate::proxy::admit::waiting::{Pause, RefusalOrWait};
 use crate::proxy::relay::reply::Caller;
+use crate::upstream::candidates::{Candidate, Candidates};
 
 /// What lasts from one ask to the next.
 #[derive(Default)]
@@ -72,6 +72,7 @@ impl Dispatch {
             let pause = match self.ask_next(&mut asks).await {
                 Ok(Some(hold)) => {
                     self.error.forget_refused_ask();
+                    self.routed.candidates.commit_to(&hold.own.group);
                     break Some(hold);
                 }
                 Ok(None) => {

@@ -16,10 +16,10 @@ use super::Dispatch;
 use super::acquire::{AttemptNeeds, AttemptPermit};
 use super::errors::{ErrorKind, ErrorReply};
 use super::start::Round;
-use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::admit::reserve::Hold;
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
 use crate::proxy::relay::reply::{Caller, ReplyTail};
+use crate::upstream::candidates::Candidate;
 use crate::upstream::{RequestKind, WaitScope, is_of_account};
 
 /// How the attempts under one reservation have ended.

@@ -8,10 +8,10 @@ use holdfast_client::admission::engine::AdmissionWaiter;
 use super::Dispatch;
 use super::acquire::CandidateWithQuota;
 use super::waiting::LineWait;
-use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::admit::quota::{QuotaRequest, explain_quota_refusal};
 use crate::proxy::admit::waiting::Pause;
 use crate::proxy::relay::reply::Caller;
+use crate::upstream::candidates::Candidate;
 
 impl Dispatch {
     /// Waits in the line of the first candidate whose quota has one. Each time that it asks the ledger again, it also tries one

@@ -19,10 +19,10 @@ use super::acquire::AttemptPermit;
 use super::start::Round;
 use crate::answer::ErrorAnswer;
 use crate::llm::Api;
-use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::relay::reply::{Caller, ReplyTail};
 use crate::proxy::stored::batches::BatchCall;
 use crate::proxy::stored::call::StoredCall;
+use crate::upstream::candidates::Candidate;
 use crate::upstream::{MODELS_PATH, Upstream, model_in_path};
 
 impl Round {

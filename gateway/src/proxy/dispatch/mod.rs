@@ -29,7 +29,6 @@ use holdfast_proto::ledger::answer::Reason;
 use self::errors::ErrorChoice;
 use self::payer::Payer;
 use self::task::ResponseHandle;
-use super::admit::candidates::Group;
 use super::admit::{RoutedRequest, read_request};
 use super::receive::parse::RawRequest;
 use super::services::Services;
@@ -38,6 +37,7 @@ use super::state::CurrentProxy;
 use super::stored::Store;
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
+use crate::upstream::candidates::Group;
 
 /// A request, with what lasts from one attempt to the next.
 struct Dispatch {
@@ -113,18 +113,14 @@ impl Dispatch {
         }
     }
 
-    /// Leaves out candidates that must not run. A refusal alone never causes a fallback.
+    /// Leaves out candidates that must not run, and notes why.
     fn skip_refused(&mut self, group: &Group, refusal: ErrorAnswer) {
         let candidates = &mut self.routed.candidates;
-        candidates.skip(group);
         let is_frozen = refusal.refusal_reason() == Some(Reason::Frozen);
-        let has_other_model = candidates
-            .iter()
-            .any(|other| other.group.rank == 0 && (is_frozen || other.was_full || other.is_preferred));
-        // A refusal of the requested name ends the request. The exceptions: only one of the name's models is frozen, the request
-        // has only spilled over from a model that rests or whose quota is full, or an upstream has already failed.
-        if group.rank == 0 && !has_other_model && !self.error.has_failure() {
-            candidates.clear();
+        if self.error.has_failure() {
+            candidates.skip(group);
+        } else {
+            candidates.skip_refused(group, is_frozen);
         }
         self.error.add_refusal(candidates.is_primary(group), refusal);
         self.attempts.push(v1::UsageAttempt {

@@ -8,13 +8,13 @@ use tracing::Span;
 use super::Dispatch;
 use super::health::record_health;
 use super::start::Round;
-use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::relay::attempt::{AttemptPosition, Relay};
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
 use crate::proxy::relay::outgoing::{AddedFields, UpstreamBody};
 use crate::proxy::relay::reply::{Caller, ReplyTail};
 use crate::proxy::usage::tally::UsageTally;
 use crate::spans;
+use crate::upstream::candidates::Candidate;
 use crate::upstream::{AcceptedFields, Upstream};
 
 impl Dispatch {

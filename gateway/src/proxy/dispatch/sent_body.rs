@@ -9,9 +9,9 @@ use holdfast_proto::ledger::plan::Price;
 
 use super::Dispatch;
 use super::start::Round;
-use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::request::prices::Prices;
 use crate::proxy::usage::trail::Mark;
+use crate::upstream::candidates::Candidate;
 
 impl Dispatch {
     /// Takes the models that this candidate has for the request, with their prices.

@@ -19,7 +19,6 @@ use super::Dispatch;
 use super::acquire::{AttemptNeeds, AttemptPermit};
 use crate::answer::{ErrorAnswer, RemainingQuota, Style};
 use crate::limits::RENEW_PAUSE_MIN;
-use crate::proxy::admit::candidates::Group;
 use crate::proxy::admit::likely::TokenHold;
 use crate::proxy::admit::quota::QuotaRequest;
 use crate::proxy::admit::reserve::{GroupRequest, Hold};
@@ -32,6 +31,7 @@ use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::tally::UsageTally;
 use crate::proxy::usage::trail::Mark;
 use crate::trace_id::trace_id;
+use crate::upstream::candidates::Group;
 use crate::upstream::no_slot_error;
 
 /// The request under one started reservation.

@@ -3,7 +3,7 @@
 
 use holdfast_proto::ledger::command::Request;
 
-use super::prediction::{Forwarding, Trial, is_resting};
+use super::prediction::{Forwarding, Trial, order_candidates};
 use crate::config::PathRule;
 
 impl Trial<'_> {
@@ -11,37 +11,41 @@ impl Trial<'_> {
         let request = &self.add_region(request);
         let name = request.model.as_ref()?.as_str();
         let fallbacks = self.call.api.config.fallbacks.get(name)?;
-        self.list_paths(request).filter(|rule| self.is_postponed(request, name, rule)).find_map(|rule| {
-            let fallback = fallbacks.iter().find(|fallback| self.has_working_upstream(request, fallback, &rule))?;
+        self.list_paths(request).find_map(|rule| {
+            let fallback = self.find_early_fallback(request, fallbacks, &rule)?;
             Some(format!(
                 "the model {name:?} is failing or overloaded at this gateway. For now, requests such as those to {} may go first \
-                 to the fallback {fallback:?}, and only its limits and freezes apply there. Ask about that model too",
+                 to the fallback {fallback:?}. Limits and freezes that are only for {name:?} do not apply there. Ask about the \
+                 fallback too",
                 rule.path
             ))
         })
     }
 
-    /// Whether only resting candidates of this name may be left, once the ledger has refused its other models.
-    fn is_postponed(&self, request: &Request, name: &str, rule: &PathRule) -> bool {
-        let Forwarding::Candidates(candidates) = self.find_on_path(request, name, rule) else {
-            return false;
+    /// The fallback that the request reaches without an attempt, even if the ledger refuses each model before it.
+    fn find_early_fallback(
+        &self,
+        request: &Request,
+        fallbacks: &[String],
+        rule: &PathRule,
+    ) -> Option<String> {
+        let Forwarding::Candidates(mut all, _) = self.find_on_path(request, 0, request.model.as_ref()?, rule)
+        else {
+            return None;
         };
-        let (resting, working): (Vec<_>, Vec<_>) =
-            candidates.ordered.iter().partition(|(upstream, _)| is_resting(upstream, request, name, rule));
-        let admission = &self.call.api.admission;
-        let are_frozen = working.iter().all(|(upstream, _)| {
-            admission.is_model_frozen(request, &self.labels, upstream.config.model_for(name))
-        });
-        resting
-            .iter()
-            .filter(|(_, names)| working.iter().all(|(_, other)| other != names))
-            .any(|(_, names)| are_frozen || Some(names) == candidates.preferred.as_ref())
-    }
-
-    fn has_working_upstream(&self, request: &Request, name: &str, rule: &PathRule) -> bool {
-        let Forwarding::Candidates(candidates) = self.find_on_path(request, name, rule) else {
-            return false;
-        };
-        candidates.ordered.iter().any(|(upstream, _)| !is_resting(upstream, request, name, rule))
+        for (fallback, rank) in fallbacks.iter().filter_map(|name| name.parse().ok()).zip(1..) {
+            if let Forwarding::Candidates(more, _) = self.find_on_path(request, rank, &fallback, rule) {
+                all.extend(more);
+            }
+        }
+        let mut candidates = order_candidates(all, request, rule);
+        loop {
+            let next = candidates.choose_next()?.clone();
+            if let Some(fallback) = next.group.fallback() {
+                return Some(fallback.to_owned());
+            }
+            let is_frozen = self.call.api.admission.is_model_frozen(request, &self.labels, next.model());
+            candidates.skip_refused(&next.group, is_frozen);
+        }
     }
 }

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use holdfast_client::admission::engine::policy::{ModelNames, NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{ErrorReason, Failure, SentLabels, Unit, v1};
 use holdfast_proto::figures::add_cost;
 use holdfast_proto::json::explained_refusal;
 use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::ModelName;
 
 use crate::answer::{ErrorAnswer, check_model, format_for_message};
 use crate::api::admin::call::Call;
@@ -17,8 +18,9 @@ use crate::config::PathRule;
 use crate::forecast::{
     QuotaTarget, Reserver, TokenForecast, describe_other_decision, forecast_first_turn, predict_rate_tokens,
 };
-use crate::llm::{DEFAULT_API, Form, vertex};
-use crate::upstream::{RequestKind, RequestedModels, Upstream, UpstreamAffinity, keep_allowed};
+use crate::llm::{DEFAULT_API, vertex};
+use crate::upstream::candidates::{Candidate, Candidates, Group};
+use crate::upstream::{RequestKind, RequestedModels, UpstreamAffinity, keep_allowed};
 
 /// A request that is not made.
 pub(in crate::api::admin) struct Trial<'a> {
@@ -48,15 +50,8 @@ pub(super) enum Forwarding {
     NoRoute,
     NoUpstream,
     Refused(ErrorAnswer),
-    Candidates(PathCandidates),
-}
-
-pub(super) struct PathCandidates {
-    /// The upstreams in the order of their attempts, each with the names of its model.
-    pub(super) ordered: Vec<(Arc<Upstream>, ModelNames)>,
-    /// The model that would be first if no upstream were resting.
-    pub(super) preferred: Option<ModelNames>,
-    form: Form,
+    /// In the order of the configuration.
+    Candidates(Vec<Candidate>, PathRule),
 }
 
 impl Trial<'_> {
@@ -65,7 +60,7 @@ impl Trial<'_> {
     pub(in crate::api::admin) async fn predict(&self, request: Request) -> Result<Prediction, Problem> {
         let Some(model) = request.model.clone() else { return self.predict_unforwarded(request).await };
         let forwarded = self.add_region(&request);
-        match self.find_candidates(&forwarded, model.as_str()) {
+        match self.find_candidates(&forwarded, &model) {
             Forwarding::NoRoute => self.predict_unforwarded(request).await,
             Forwarding::NoUpstream => {
                 let prediction = self.predict_unforwarded(request).await?;
@@ -76,8 +71,8 @@ impl Trial<'_> {
                 let prediction = self.predict_unforwarded(forwarded).await?;
                 Ok(Prediction { model_refusal: Some(convert_refusal(&error)), ..prediction })
             }
-            Forwarding::Candidates(candidates) => {
-                self.predict_forwarded(forwarded, model.as_str(), candidates).await
+            Forwarding::Candidates(candidates, rule) => {
+                self.predict_forwarded(forwarded, candidates, &rule).await
             }
         }
     }
@@ -89,10 +84,10 @@ impl Trial<'_> {
     }
 
     /// A route may have paths of several APIs. The first path on which the caller can use the model counts.
-    fn find_candidates(&self, request: &Request, name: &str) -> Forwarding {
+    fn find_candidates(&self, request: &Request, name: &ModelName) -> Forwarding {
         let mut failure = Forwarding::NoRoute;
         for rule in self.list_paths(request) {
-            match self.find_on_path(request, name, &rule) {
+            match self.find_on_path(request, 0, name, &rule) {
                 found @ Forwarding::Candidates(..) => return found,
                 Forwarding::NoRoute => {}
                 _ if matches!(failure, Forwarding::Refused(_)) => {}
@@ -107,7 +102,16 @@ impl Trial<'_> {
         rules.filter(|rule| rule.is_for_models() && rule.route == request.route.as_str())
     }
 
-    pub(super) fn find_on_path(&self, request: &Request, name: &str, rule: &PathRule) -> Forwarding {
+    /// `rank` is that of a [`Group`].
+    pub(super) fn find_on_path(
+        &self,
+        request: &Request,
+        rank: usize,
+        name: &ModelName,
+        rule: &PathRule,
+    ) -> Forwarding {
+        let group = Group::new(rank, Some(name.clone()));
+        let name = name.as_str();
         let upstreams = Arc::clone(&self.call.api.upstreams.borrow());
         let api = rule.api().unwrap_or(DEFAULT_API);
         let affinity = UpstreamAffinity { fits_hosted: vertex::serves(&rule.path), ..Default::default() };
@@ -120,39 +124,38 @@ impl Trial<'_> {
         match keep_allowed(&allowed, &mut serving, std::iter::once(name))
             .and_then(|()| models.name_each(serving))
         {
-            Ok(mut candidates) => {
-                let preferred = candidates.first().map(|(_, names)| names.clone());
-                candidates.sort_by_cached_key(|(upstream, _)| is_resting(upstream, request, name, rule));
-                Forwarding::Candidates(PathCandidates { ordered: candidates, preferred, form: rule.form })
+            Ok(named) => {
+                let candidates = named
+                    .into_iter()
+                    .map(|(upstream, names)| Candidate::new(upstream, group.with_ledger_names(names)));
+                Forwarding::Candidates(candidates.collect(), rule.clone())
             }
             Err(error) => Forwarding::Refused(error),
         }
     }
 
-    /// Asks for one group of candidates after the other, as long as the proxy would go on after a refusal. Weights are
-    /// ignored, since they choose by the conversation.
+    /// Asks for one group of candidates after the other, as long as the proxy would go on after a refusal.
     async fn predict_forwarded(
         &self,
         request: Request,
-        name: &str,
-        PathCandidates { ordered: mut candidates, preferred, form }: PathCandidates,
+        candidates: Vec<Candidate>,
+        rule: &PathRule,
     ) -> Result<Prediction, Problem> {
+        let mut candidates = order_candidates(candidates, &request, rule);
         // Embeddings and media have no completion that may be shorter than its maximum.
         let usual_completion =
-            (!form.bound_fields().is_empty()).then_some(self.call.api.config.requests.completion_tokens);
-        while let Some(names) = candidates.first().map(|(_, names)| names.clone()) {
+            (!rule.form.bound_fields().is_empty()).then_some(self.call.api.config.requests.completion_tokens);
+        while let Some(group) = candidates.choose_next().map(|next| next.group.clone()) {
             // One reservation covers the most expensive model of its group.
             let price = candidates
-                .iter()
-                .filter(|(_, other)| *other == names)
-                .map(|(upstream, _)| self.policy.resolve(upstream.config.model_for(name)))
+                .in_group(&group)
+                .map(|candidate| self.policy.resolve(candidate.model()))
                 .max_by_key(|resolved| (resolved.price.is_none(), resolved.price_sum()))
                 .and_then(|resolved| resolved.price.clone());
 
-            let mut named = NamedRequest::new(request.clone(), names.clone());
+            let mut named = NamedRequest::new(request.clone(), group.ledger_names.clone());
             let forecast = forecast_first_turn(&named, self.prompt_tokens, usual_completion);
-            let lines = self.asks_lines.then(|| self.list_attempts(&named, name, &candidates, forecast));
-            candidates.retain(|(_, other)| *other != names);
+            let lines = self.asks_lines.then(|| self.list_attempts(&named, &candidates, forecast));
             let counts_money = self.policy.counts_money(&named);
             if counts_money {
                 add_cost(&mut named, price.as_deref(), self.prompt_tokens);
@@ -163,10 +166,11 @@ impl Trial<'_> {
             let refusal = find_refusal(&answer);
             let is_frozen =
                 refusal.as_ref().is_some_and(|refusal| refusal.reason == ErrorReason::RejectedFrozen);
-            let is_refused = is_unpriced || (refusal.is_some() && answer.stop.is_none());
-            let has_preferred = candidates.iter().any(|(_, other)| Some(other) == preferred.as_ref());
-            let goes_on = (is_frozen && !is_unpriced) || (is_refused && has_preferred);
-            if !goes_on || candidates.is_empty() {
+            let is_refused = is_unpriced || is_frozen || (refusal.is_some() && answer.stop.is_none());
+            if is_refused {
+                candidates.skip_refused(&group, is_frozen && !is_unpriced);
+            }
+            if !is_refused || candidates.is_empty() {
                 let likely_request = rate_tokens.and(Some(named));
                 return Ok(Prediction { answer, model_refusal: None, is_unpriced, likely_request });
             }
@@ -177,13 +181,12 @@ impl Trial<'_> {
     fn list_attempts(
         &self,
         request: &NamedRequest,
-        name: &str,
-        candidates: &[(Arc<Upstream>, ModelNames)],
+        candidates: &Candidates,
         forecast: Option<TokenForecast>,
     ) -> v1::ExplainLines {
-        let attempts = candidates.iter().map(|(upstream, _)| {
-            let target =
-                QuotaTarget { upstream: &upstream.config.name, model: upstream.config.model_for(name) };
+        let attempts = candidates.iter().map(|candidate| {
+            let upstream = &candidate.upstream;
+            let target = QuotaTarget { upstream: &upstream.config.name, model: candidate.model() };
             target
                 .predict_attempt(self.policy, request, forecast)
                 .filter(|_| !upstream.has_key_of(&request.tenant))
@@ -229,12 +232,12 @@ impl Trial<'_> {
     }
 }
 
-pub(super) fn is_resting(upstream: &Upstream, request: &Request, name: &str, rule: &PathRule) -> bool {
+pub(super) fn order_candidates(candidates: Vec<Candidate>, request: &Request, rule: &PathRule) -> Candidates {
     let kind =
         RequestKind { tenant: request.tenant.clone(), path: rule.path.as_str().into(), runs_model: true };
     // A request of unknown size does not count as small.
     let tokens = request.amounts.get(Unit::Tokens).filter(|tokens| *tokens > 0).unwrap_or(u64::MAX);
-    upstream.is_resting(&kind, upstream.config.model_for(name), tokens)
+    Candidates::for_prediction(candidates, kind, tokens)
 }
 
 /// `None`: the request would pass. A dry run (the shadow lane) refuses nothing.

@@ -198,7 +198,9 @@ impl<'a> Lines<'a> {
         let kind =
             RequestKind { tenant: tenant.clone(), path: self.rule.path.as_str().into(), runs_model: true };
         let is_failing = |upstream: &Upstream| {
-            self.models.iter().any(|name| upstream.is_blocked_for(&kind, upstream.config.model_for(name)))
+            self.models
+                .iter()
+                .any(|name| upstream.has_blocking_breaker(&kind, upstream.config.model_for(name)))
         };
         upstreams
             .iter()

@@ -99,7 +99,7 @@ const durationsText = (durations) => `mean ${duration(meanMs(durations))} · lon
 function plotRequests(totals) {
   const series = [
     { name: me.has_models ? "Succeeded" : "Ended", colour: "series-0", values: totals.map((one) => BigInt(one.requests - one.errors)) },
-    { name: "Failed or lost", colour: "bad", values: totals.map((one) => BigInt(one.errors)) },
+    { name: "Errors (failed or lost)", colour: "bad", values: totals.map((one) => BigInt(one.errors)) },
     { name: "Refusals", colour: "warn", values: totals.map((one) => BigInt(one.refusals)) },
   ];
   const showsErrors = me.has_models || totals.some((one) => one.errors > 0);

@@ -14,8 +14,9 @@ use holdfast_client::admission::engine::policy::ModelNames;
 use holdfast_client::v1;
 use holdfast_proto::ledger::ids::ModelName;
 
+use super::sharing::{Assignment, UpstreamState, order_by_weight};
+use super::{RequestKind, Upstream};
 use crate::limits::RETRY_WAIT_MS;
-use crate::upstream::{Assignment, RequestKind, Upstream, UpstreamState, order_by_weight};
 
 /// What all candidates under one reservation have in common.
 #[derive(Clone, PartialEq, Eq)]
@@ -26,9 +27,19 @@ pub(crate) struct Group {
     pub(crate) name: Option<ModelName>,
     /// The names that the ledger gets. Candidates whose names differ may have other limits, routes and freezes.
     pub(crate) ledger_names: ModelNames,
+    /// Where its first candidate would stand if none were resting. Set by [`Candidates::new`].
+    position: usize,
 }
 
 impl Group {
+    pub(crate) fn new(rank: usize, name: Option<ModelName>) -> Group {
+        Group { rank, name, ledger_names: ModelNames::default(), position: 0 }
+    }
+
+    pub(crate) fn with_ledger_names(&self, ledger_names: ModelNames) -> Group {
+        Group { ledger_names, ..self.clone() }
+    }
+
     pub(crate) fn fallback(&self) -> Option<&str> {
         self.name.as_ref().filter(|_| self.rank > 0).map(ModelName::as_str)
     }
@@ -53,7 +64,7 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    pub(super) fn new(upstream: Arc<Upstream>, group: Group) -> Candidate {
+    pub(crate) fn new(upstream: Arc<Upstream>, group: Group) -> Candidate {
         Candidate {
             upstream,
             group,
@@ -86,15 +97,15 @@ impl Candidate {
 }
 
 /// What the order needs to know of the request.
-pub(super) struct OrderKeys {
+pub(crate) struct OrderKeys {
     /// The index of the upstream that has encrypted a part of it.
-    pub(super) sealed_at: Option<usize>,
+    pub(crate) sealed_at: Option<usize>,
     /// The digest of its conversation, if weights apply.
-    pub(super) conversation: Option<u64>,
-    /// Whether weights may give it to another model than the first one.
-    pub(super) may_change_model: bool,
-    pub(super) tokens: u64,
-    pub(super) kind: RequestKind,
+    pub(crate) conversation: Option<u64>,
+    /// False if it is admitted only once. Weights then keep it with its first model.
+    pub(crate) may_change_model: bool,
+    pub(crate) tokens: u64,
+    pub(crate) kind: RequestKind,
 }
 
 impl OrderKeys {
@@ -135,16 +146,32 @@ pub(crate) struct Candidates {
 
 impl Candidates {
     /// `left` is in the order of the configuration.
-    pub(super) fn new(mut left: Vec<Candidate>, keys: OrderKeys) -> Candidates {
-        for peers in left.chunk_by_mut(|one, other| one.group.rank == other.group.rank) {
+    pub(crate) fn new(mut left: Vec<Candidate>, keys: OrderKeys) -> Candidates {
+        let share_load = |one: &Candidate, other: &Candidate| {
+            if keys.may_change_model { one.group.rank == other.group.rank } else { one.group == other.group }
+        };
+        for peers in left.chunk_by_mut(share_load) {
             keys.sort_by_weight(peers);
         }
         left.sort_by_key(|candidate| keys.is_foreign(candidate));
         if let Some(first) = left.first_mut() {
             first.is_preferred = true;
         }
+        // From the end, because the groups that are compared must not have their positions yet.
+        for at in (1..left.len()).rev() {
+            left[at].group.position =
+                left[..at].iter().position(|earlier| earlier.group == left[at].group).unwrap_or(at);
+        }
         let primary_rank = left.first().map_or(0, |first| first.group.rank);
         Candidates { left, keys, primary_rank, assignment: None }
+    }
+
+    /// For a request that is not made. Weights are ignored, since they choose by the conversation.
+    pub(crate) fn for_prediction(left: Vec<Candidate>, kind: RequestKind, tokens: u64) -> Candidates {
+        Candidates::new(
+            left,
+            OrderKeys { sealed_at: None, conversation: None, may_change_model: true, tokens, kind },
+        )
     }
 
     /// The candidate to try next. One that has begun to rest is postponed.
@@ -199,7 +226,7 @@ impl Candidates {
 
     /// Makes a new list go on where the `earlier` one of the same request has stopped. The candidates of `attempts` are left out,
     /// unless they are due for a retry.
-    pub(super) fn continue_from(&mut self, earlier: &Candidates, attempts: &[v1::UsageAttempt]) {
+    pub(crate) fn continue_from(&mut self, earlier: &Candidates, attempts: &[v1::UsageAttempt]) {
         self.left.retain_mut(|candidate| match earlier.iter().find(|old| old.is_same_as(candidate)) {
             Some(old) => {
                 candidate.has_retried = old.has_retried;
@@ -246,8 +273,28 @@ impl Candidates {
         self.left.retain(|candidate| candidate.group != *group);
     }
 
+    /// Leaves out a group that was refused before any upstream has failed. A refusal of the requested name then ends the request,
+    /// so it never causes a fallback. But the request goes on to another model of that name if this one is frozen, or if it has
+    /// only spilled over from a model that rests or whose quota is full.
+    pub(crate) fn skip_refused(&mut self, group: &Group, is_frozen: bool) {
+        self.skip(group);
+        let has_other_model = self.iter().any(|other| {
+            other.group.rank == 0 && (is_frozen || other.was_full || other.group.position < group.position)
+        });
+        if group.rank == 0 && !has_other_model {
+            self.clear();
+        }
+    }
+
+    /// If the request is admitted only once, leaves out all other groups.
+    pub(crate) fn commit_to(&mut self, group: &Group) {
+        if !self.keys.may_change_model {
+            self.left.retain(|candidate| candidate.group == *group);
+        }
+    }
+
     /// Gives the first group other upstreams, and perhaps a cheaper model.
-    pub(super) fn replace(
+    pub(crate) fn replace(
         &mut self,
         group: &Group,
         upstreams: Vec<Arc<Upstream>>,
@@ -269,7 +316,7 @@ impl Candidates {
         let longest_wait = Duration::from_millis(failed.upstream.config.retry_wait_ms_max);
         let wait = retry_after
             .unwrap_or_else(|| Duration::from_millis(rand::random_range(RETRY_WAIT_MS)).min(longest_wait));
-        let keeps_failing = failed.upstream.is_failing_for(&self.keys.kind, failed.model());
+        let keeps_failing = failed.upstream.has_open_breaker(&self.keys.kind, failed.model());
         (failed.may_retry() && wait <= longest_wait && !keeps_failing).then(|| {
             self.left.insert(0, Candidate { has_retried: true, is_called: false, ..failed });
             wait
