@@ -108,7 +108,7 @@ const _: () = assert!(HISTORY_RETAINED_RECORDS_MAX < 1 << 31);
 /// Largest block of the usage record, with or without compression. Blocks that the node writes are much smaller.
 pub const USAGE_BLOCK_BYTES_MAX: usize = 2 << 20;
 
-/// Page cache of the usage record's index.
+/// Not used: the usage record's index has no cache. It remains for programs that name it.
 pub const USAGE_INDEX_CACHE_BYTES: u64 = 16 << 20;
 
 /// Largest value of that index without compression.

@@ -71,6 +71,30 @@ fn the_index_changes_no_answer() {
     assert!(read.contains(&row) && read.len() < 1_000, "{} rows were read", read.len());
 }
 
+#[test]
+fn the_index_keeps_no_value_in_memory_and_is_built_again_after_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, record) = month(dir.path(), 600, 30).unwrap();
+    let of_earlier_release = dir.path().join("usage-index/db");
+    std::fs::create_dir_all(of_earlier_release.join("blobs")).unwrap();
+    let index = indexed(dir.path(), &record);
+    assert!(!of_earlier_release.exists());
+    let day = index.range_from(Tree::Days, 100).unwrap();
+    let sums = index.get(Tree::Days, &day).unwrap();
+    let read_report = || report(Reader::new(&record, Some(&index)), (0, 0), &["user"], "", "kind=settlement");
+    let before = read_report().unwrap();
+
+    for file in dir.path().join("usage-index/values").read_dir().unwrap() {
+        std::fs::write(file.unwrap().path(), b"damaged").unwrap();
+    }
+    assert_eq!(read_report().unwrap(), before);
+    assert_eq!(index.get(Tree::Days, &day), None);
+
+    let mut indexer = Indexer::new(record.clone(), index.clone());
+    while indexer.step() {}
+    assert_eq!(index.get(Tree::Days, &day), Some(sums));
+}
+
 fn verify(mut book: Book, record: &UsageRecord, first: u64) -> v1::UsageCheck {
     let (mut verifier, mut reader) =
         (Verifier::new(book.snapshot(), first, 1..100), Reader::new(record, None));

@@ -43,9 +43,7 @@ static MARKERS: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 static HOOK: Once = Once::new();
 
 /// Runs a function that calls sled, and turns a panic into an error.
-pub(in crate::storage) fn catch_panics<T>(
-    run: impl FnOnce() -> Result<T, HistoryError>,
-) -> Result<T, HistoryError> {
+pub(super) fn catch_panics<T>(run: impl FnOnce() -> Result<T, HistoryError>) -> Result<T, HistoryError> {
     let before = INSIDE.replace(true);
     let result = catch_unwind(AssertUnwindSafe(run));
     INSIDE.set(before);
@@ -57,7 +55,7 @@ pub(in crate::storage) fn catch_panics<T>(
 }
 
 /// Installs a hook: a panic inside the index, on any thread, writes a file at `marker` before the process aborts.
-pub(in crate::storage) fn mark_panics(marker: &Path) {
+pub(super) fn mark_panics(marker: &Path) {
     MARKERS.lock().push(marker.to_owned());
     HOOK.call_once(|| {
         let previous = std::panic::take_hook();
@@ -85,7 +83,7 @@ pub(super) fn panic_if_asked(record: &HistoryRecord) {
 }
 
 /// Forgets a marker's path after its index was closed.
-pub(in crate::storage) fn unmark_panics(marker: &Path) {
+pub(super) fn unmark_panics(marker: &Path) {
     MARKERS.lock().retain(|path| path != marker);
 }
 

@@ -31,7 +31,6 @@ mod thread;
 mod writer;
 
 pub use guard::HistoryError;
-pub(super) use guard::{catch_panics, mark_panics, unmark_panics};
 pub(super) use index::Paths;
 pub use record::{HistoryId, HistoryRecord};
 pub use thread::{

@@ -6,6 +6,7 @@
 
 mod block;
 mod index;
+mod index_files;
 mod ranges;
 mod segment;
 mod segments;
