@@ -122,9 +122,13 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         self.inner.proposer.refuser().lines.figures(self.now_ms())
     }
 
+    pub(crate) fn lines(&self) -> &crate::propose::line::Lines {
+        &self.inner.proposer.refuser().lines
+    }
+
     /// The requests that wait at this node.
     pub(crate) fn list_waiting(&self) -> Vec<crate::propose::line::WaitingRequest> {
-        self.inner.proposer.refuser().lines.list_waiting(self.now_ms())
+        self.lines().list_waiting(self.now_ms())
     }
 
     /// Counts waiting requests in these ceilings, so that the tenants' shares and the metrics cover them.

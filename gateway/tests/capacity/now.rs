@@ -94,6 +94,25 @@ async fn a_line_at_a_quota_is_listed_and_explained_and_a_tenant_sees_only_its_pa
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_line_is_explained_as_a_stop_only_if_it_would_hold_the_request_back() {
+    let rate = "  rate: { scope: global, unit: tokens, bucket: { amount: 1000, per: 5m }, wait_max: 5m }\n";
+    // A small request passes the large one of another tenant, but not that of its own user.
+    for (waiter, passes) in [(("x-tenant", "beta"), true), (ACME, false)] {
+        let (world, gateway) = start(rate).await;
+        let _held = world.ledger.reserve(Request::new("other", "chat").tokens(900)).await.unwrap();
+        let _large = PendingChat::send(&gateway, &[waiter], json!({"max_tokens": 500}));
+        until_waiting(&world, "rate", 1).await;
+        let explained = explain(&gateway, "large").await;
+        let is_admitted = world.ledger.reserve(Request::new("acme", "chat").tokens(9)).await.is_ok();
+        assert_eq!(
+            [is_admitted, explained["admitted"] == true, explained["stop"].is_null()],
+            [passes; 3],
+            "{explained}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_full_quota_without_a_line_is_explained_as_a_refusal() {
     let (_world, gateway) = start(&quota("a", ONE_SLOT)).await;
     let _running = occupy(&gateway, "large").await;

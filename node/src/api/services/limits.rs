@@ -230,7 +230,9 @@ impl LimitsService {
                 ..ReserveOptions::default()
             },
             lines,
+            node_lines: self.cx.node.lines(),
             waiting: self.cx.node.list_waiting(),
+            holds_back: Default::default(),
             now_ms,
         });
         self.cx.read_with_permissions(|permissions, book| {

@@ -1,12 +1,13 @@
 //! Adds to an explanation the quotas of providers, and the line or quota at which the request would stop. It asks the book
 //! for the same demand as the lines do, but takes no place.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::capacity::{BalanceDemand, LineRefusal, ReserveOptions, UpstreamAttempt};
 use holdfast_ledger::command::{Request, Reserve, Sender};
-use holdfast_ledger::labels::{Explanation, SentLabels};
+use holdfast_ledger::labels::{Explanation, LineageId, SentLabels};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Book, Command, ReservationId};
 use holdfast_proto::convert::commands::decode_attempt;
@@ -14,7 +15,7 @@ use holdfast_proto::{FieldError, v1};
 
 use crate::api::access::Permissions;
 use crate::limits::line::ATTEMPTS_EXPLAINED_MAX;
-use crate::propose::line::WaitingRequest;
+use crate::propose::line::{Lines, WaitingRequest};
 
 /// A request that is explained, and the lines that it would meet.
 pub(super) struct StopSearch<'a> {
@@ -22,13 +23,16 @@ pub(super) struct StopSearch<'a> {
     pub(super) labels: &'a SentLabels,
     pub(super) options: ReserveOptions,
     pub(super) lines: &'a v1::ExplainLines,
+    pub(super) node_lines: &'a Lines,
     pub(super) waiting: Vec<WaitingRequest>,
+    /// The answers of [`Lines::would_hold_back`]. It copies a line, so it is asked only once for each balance.
+    pub(super) holds_back: HashMap<Arc<LineageId>, bool>,
     pub(super) now_ms: u64,
 }
 
 impl StopSearch<'_> {
     pub(super) fn complete(
-        &self,
+        mut self,
         explanation: &mut Explanation,
         permissions: Permissions<'_>,
         book: &Book,
@@ -60,7 +64,8 @@ impl StopSearch<'_> {
         // One upstream with room is enough. Otherwise the request waits if any quota lets it.
         let at_quotas: Vec<_> = at_quotas.into_iter().collect::<Option<_>>().unwrap_or_default();
         let at_quota = at_quotas.into_iter().min_by_key(|(quota, _)| quota.wait_max_ms == 0);
-        let at_own_limit = self.find_stopping(self.list_balances(book, None)).map(|balance| (balance, None));
+        let own = self.list_balances(book, None);
+        let at_own_limit = self.find_stopping(own).map(|balance| (balance, None));
         let Some((balance, upstream)) = at_own_limit.or(at_quota) else { return Ok(None) };
 
         let is_certain = upstream.is_none() || self.lines.is_complete;
@@ -82,7 +87,12 @@ impl StopSearch<'_> {
     }
 
     /// Empty if the book refuses the request, and waiting cannot change that.
-    fn list_balances(&self, book: &Book, next_attempt: Option<Box<UpstreamAttempt>>) -> Vec<BalanceDemand> {
+    /// Also asks the lines at these balances.
+    fn list_balances(
+        &mut self,
+        book: &Book,
+        next_attempt: Option<Box<UpstreamAttempt>>,
+    ) -> Vec<BalanceDemand> {
         let reserve = Reserve {
             id: ReservationId::from_parts(self.now_ms.max(book.clock_ms()), 0),
             attempt: 1,
@@ -94,7 +104,15 @@ impl StopSearch<'_> {
             .with_labels(self.labels.clone())
             .with_options(Some(Arc::new(ReserveOptions { next_attempt, ..self.options.clone() })))
             .sent_by(Some(&Sender::Gateway));
-        book.demand(&command, self.now_ms).map(|demand| demand.balances).unwrap_or_default()
+        let Some(demand) = book.demand(&command, self.now_ms) else { return Vec::new() };
+        for balance in &demand.balances {
+            if !balance.is_short && self.has_line(balance) {
+                self.holds_back.entry(Arc::clone(&balance.key)).or_insert_with(|| {
+                    self.node_lines.would_hold_back(self.request, &demand, balance, self.now_ms)
+                });
+            }
+        }
+        demand.balances
     }
 
     fn has_line(&self, balance: &BalanceDemand) -> bool {
@@ -102,7 +120,9 @@ impl StopSearch<'_> {
     }
 
     fn find_stopping(&self, balances: Vec<BalanceDemand>) -> Option<BalanceDemand> {
-        balances.into_iter().find(|balance| balance.is_short || self.has_line(balance))
+        balances
+            .into_iter()
+            .find(|balance| balance.is_short || self.holds_back.get(&balance.key) == Some(&true))
     }
 
     /// The refusal as the line at this balance would give it.

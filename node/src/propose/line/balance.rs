@@ -18,6 +18,7 @@ use crate::limits::line::{
 type Owner = (TenantId, Option<UserId>);
 
 /// A place that is called counts as running in `order`.
+#[derive(Clone)]
 pub(super) struct BalanceLine {
     order: FairQueue,
     entries: BTreeMap<Ticket, Entry>,
@@ -37,6 +38,7 @@ pub(super) struct BalanceLine {
     refill: Option<(u64, u64)>,
 }
 
+#[derive(Clone)]
 struct Entry {
     owner: Owner,
     cost: u64,
@@ -45,6 +47,7 @@ struct Entry {
 }
 
 /// The recent calls of a line.
+#[derive(Clone)]
 struct Pace {
     since_ms: u64,
     calls: u32,

@@ -22,7 +22,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_ceiling::limits::SHARE_PERCENT;
 use holdfast_ceiling::{Ceiling, Ceilings};
-use holdfast_ledger::capacity::LineRefusal;
+use holdfast_ledger::capacity::{BalanceDemand, Demand, LineRefusal};
+use holdfast_ledger::command::Request;
 use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::{Answer, Book, Command, Receipt, Refusal};
 use parking_lot::Mutex;
@@ -30,6 +31,7 @@ use parking_lot::Mutex;
 use self::ask::Ask;
 use self::places::Places;
 pub(crate) use self::places::WaitingRequest;
+use self::positions::make_turn;
 use crate::limits::line::PLACES_MAX;
 use crate::metrics::counters::LineFigures;
 
@@ -168,6 +170,20 @@ impl Lines {
 
     pub(crate) fn list_waiting(&self, now_ms: u64) -> Vec<WaitingRequest> {
         self.change(now_ms, |places| places.list_waiting())
+    }
+
+    /// Whether the line at `balance` would hold a new request back. The request joins a copy of the line, so nothing changes.
+    pub(crate) fn would_hold_back(
+        &self,
+        request: &Request,
+        demand: &Demand,
+        balance: &BalanceDemand,
+        now_ms: u64,
+    ) -> bool {
+        let copy = self.change(now_ms, |places| places.lines.find_line(&balance.key).cloned());
+        let Some(mut line) = copy else { return false };
+        line.join(make_turn(request, demand, balance), request.user.clone(), u128::MAX)
+            .is_none_or(|ticket| !line.advance(ticket, balance, now_ms))
     }
 
     pub(crate) fn count_places_in(&self, ceilings: &Ceilings) {

@@ -88,6 +88,15 @@ impl Standing {
     }
 }
 
+pub(super) fn make_turn(request: &Request, demand: &Demand, balance: &BalanceDemand) -> Turn {
+    Turn {
+        tenant: request.tenant.clone(),
+        weight: demand.weight,
+        priority: demand.priority,
+        cost: balance.cost,
+    }
+}
+
 /// The lines of all balances at which a place stands. Nothing depends on the order of these maps.
 #[derive(Default)]
 pub(super) struct BalanceLines {
@@ -230,12 +239,7 @@ impl BalanceLines {
     ) -> Option<(&mut BalanceLine, Ticket)> {
         if self.find_position(&standing.positions, balance).is_none() {
             let request = &ask.reserve.request;
-            let turn = Turn {
-                tenant: request.tenant.clone(),
-                weight: demand.weight,
-                priority: demand.priority,
-                cost: balance.cost,
-            };
+            let turn = make_turn(request, demand, balance);
             let line = self.lines.entry(Arc::clone(&balance.key)).or_insert_with(|| BalanceLine::new(now_ms));
             let ticket = line.join(turn, request.user.clone(), standing.rank)?;
             let scope = if balance.is_quota {
