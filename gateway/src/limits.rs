@@ -176,6 +176,9 @@ pub(crate) const SHARE_FACTOR_MAX: f64 = 1.25;
 /// An upstream may exceed that share by this many requests, so that chance moves no conversation at a low load.
 pub(crate) const SHARE_EXCESS_MAX: f64 = 8.0;
 
+/// The shortest wait that `upstream_busy` advises, ms.
+pub(crate) const BUSY_WAIT_MS_MIN: u64 = 1_000;
+
 /// The wait before a retry if the upstream names none, ms. It is random, so that failed requests do not return together.
 pub(crate) const RETRY_WAIT_MS: std::ops::Range<u64> = 250..500;
 

@@ -10,6 +10,7 @@ use holdfast_client::{KeptSlot, Slot, Turn};
 use super::{RequestKind, Upstream};
 use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
+use crate::limits::BUSY_WAIT_MS_MIN;
 
 /// A slot that a request has taken before its admission. If the request is refused, its tenant is charged nothing.
 pub(crate) struct FreeSlot {
@@ -61,7 +62,7 @@ pub(crate) fn busy_error(why: &str, wait_ms: Option<u64>) -> ErrorAnswer {
     let detail = format!("the upstream is busy: {why}; nothing was charged");
     let error = ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_busy", detail);
     match wait_ms {
-        Some(wait_ms) => error.with_retry_after(wait_ms.max(1_000)),
+        Some(wait_ms) => error.with_retry_after(wait_ms.max(BUSY_WAIT_MS_MIN)),
         None => error,
     }
 }

@@ -7,7 +7,7 @@ use axum::http::header::HeaderMap;
 use bytes::Bytes;
 
 use crate::answer::{ErrorAnswer, RefusedAsk};
-use crate::limits::RETRY_WAIT_MS;
+use crate::limits::{BUSY_WAIT_MS_MIN, RETRY_WAIT_MS};
 use crate::proxy::relay::reply::{Caller, ReplyTail};
 use crate::upstream::no_slot_error;
 
@@ -132,7 +132,7 @@ impl ErrorChoice {
         let RankedError { rank, reply, .. } = *self.best.take()?;
         Some(match (rank.stage, reply, self.retry_wait_ms) {
             (Stage::Slot, ErrorReply::Own(error), Some(wait_ms)) => {
-                ErrorReply::Own(error.with_retry_after(wait_ms))
+                ErrorReply::Own(error.with_retry_after(wait_ms.max(BUSY_WAIT_MS_MIN)))
             }
             (_, reply, _) => reply,
         })
@@ -155,5 +155,19 @@ impl ErrorChoice {
             None if caller.is_closed() => ReplyTail::Nobody,
             None => ReplyTail::Error(caller, self.take_own_error()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::upstream::busy_error;
+
+    #[test]
+    fn a_failed_fallback_shortens_the_wait_for_a_full_quota_to_no_less_than_a_second() {
+        let mut choice = ErrorChoice::default();
+        choice.add_busy(true, busy_error("its quota is used up", Some(60_000)));
+        choice.add_attempt(false, ErrorKind::Transient, ErrorReply::Own(ErrorAnswer::failed()));
+        assert_eq!(choice.take_own_error().retry_after_ms(), Some(1_000));
     }
 }
