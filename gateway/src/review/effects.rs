@@ -7,6 +7,7 @@ use holdfast_client::admission::engine::policy::{NamedRequest, Policy, list_free
 use holdfast_client::{Amounts, Client, v1};
 use holdfast_proto::json::words::argument;
 use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::UserId;
 use holdfast_proto::ledger::labels::LineageId;
 use holdfast_proto::ledger::plan::{LabelSource, Match, Plan, PlanError, TenantRecord, pattern_matches};
 use holdfast_proto::ledger::record::FreezeScope;
@@ -59,6 +60,22 @@ pub async fn warn_of_tier(client: &Client, plan: &Plan, tenant: &str, record: &T
 pub fn warn_of_freeze(plan: &Plan, scope: &FreezeScope) -> Option<String> {
     let warnings = [warn_of_frozen_model(plan, scope), warn_of_frozen_region(plan, scope)];
     warnings.into_iter().flatten().reduce(|first, second| format!("{first}. Also, {second}"))
+}
+
+/// A warning if models are still frozen for the same callers after an unfreeze. One of them may be a name
+/// of the unfrozen model, such as an alias that only the gateways know, or its listed name in an earlier plan.
+pub async fn warn_after_unfreeze(client: &Client, lifted: &FreezeScope) -> Option<String> {
+    let quota = client.quota(lifted.tenant.as_str(), lifted.user.as_ref().map(UserId::as_str)).await.ok()?;
+    let scopes = quota.freezes.into_iter().filter_map(|freeze| freeze.scope);
+    let on_route = scopes.filter(|scope| scope.route == lifted.route.as_str());
+    let names: BTreeSet<String> = on_route.filter_map(|scope| Some(format!("{:?}", scope.model?))).collect();
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "these models still have a freeze on this route: {}. A freeze holds for all names of its model",
+        Vec::from_iter(names).join(", ")
+    ))
 }
 
 fn warn_of_frozen_region(plan: &Plan, scope: &FreezeScope) -> Option<String> {

@@ -101,6 +101,22 @@ async fn a_team_without_its_required_label_is_told_and_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn lifting_a_freeze_names_the_model_that_stays_frozen_after_a_new_price() {
+    let company = Company::new().await;
+    let freeze = |model| json!({"tenant": "acme", "route": "all", "model": model, "reason": "r"});
+    company.ask(200, OPERATOR, "POST /freezes", freeze("large-2025-08-07")).await;
+    let plan = usual_plan()
+        .replace("models: { large", "models: { large-2025-08-07: { input: 1 EUR, output: 1 EUR }, large");
+    company.send(OPERATOR, "PUT /plan", &[("if-match", "*")], &json!({"document": plan})).await;
+
+    let lifted = company.ask(200, OPERATOR, "POST /freezes/lift", freeze("large-2025-08-07")).await;
+    assert!(lifted["warning"].as_str().unwrap().contains("on this route: \"large\"."), "{lifted}");
+    let lifted = company.ask(200, OPERATOR, "POST /freezes/lift", freeze("large")).await;
+    assert!(lifted["warning"].is_null(), "{lifted}");
+    assert_eq!(company.chat(&company.member("acme", "ada")).await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_small_limit_or_one_frozen_model_blocks_nobody() {
     let company = Company::new().await;
     let plan =

@@ -1,10 +1,8 @@
 //! `holdfast route`: freezes and unfreezes a route for a tenant, a user or a label.
 
-use std::collections::BTreeSet;
-
 use holdfast_client::admission::engine::policy::list_freeze_scopes;
 use holdfast_client::{CallError, Client, Labels};
-use holdfast_gateway::review::effects::warn_of_freeze;
+use holdfast_gateway::review::effects::{warn_after_unfreeze, warn_of_freeze};
 use holdfast_ledger::command::{Freeze, Unfreeze};
 use holdfast_ledger::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
 use holdfast_ledger::record::FreezeScope;
@@ -90,25 +88,9 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let warning = if is_freeze {
         plan.and_then(|plan| warn_of_freeze(&plan, &scope))
     } else {
-        warn_of_frozen_models(&client, &scope).await
+        warn_after_unfreeze(&client, &scope).await.map(|warning| format!("{warning}; lift it with --model"))
     };
     warnings::show(settings, &result, warning.as_slice(), || text)
-}
-
-/// A warning if models are still frozen for the same callers after an unfreeze. One of them may be a name
-/// of the unfrozen model, such as an alias that only the gateways know.
-async fn warn_of_frozen_models(client: &Client, lifted: &FreezeScope) -> Option<String> {
-    let quota = client.quota(lifted.tenant.as_str(), lifted.user.as_ref().map(UserId::as_str)).await.ok()?;
-    let scopes = quota.freezes.into_iter().filter_map(|freeze| freeze.scope);
-    let on_route = scopes.filter(|scope| scope.route == lifted.route.as_str());
-    let names: BTreeSet<String> = on_route.filter_map(|scope| Some(format!("{:?}", scope.model?))).collect();
-    if names.is_empty() {
-        return None;
-    }
-    Some(format!(
-        "these models still have a freeze on this route: {}. A freeze holds for all names of its model; lift it with --model",
-        Vec::from_iter(names).join(", ")
-    ))
 }
 
 /// Sets or lifts a freeze. Returns whether that has changed anything, and the revision.

@@ -188,9 +188,10 @@ pub(super) async fn freeze(call: &Call, body: NewFreeze) -> Answer<Changed> {
 pub(super) async fn unfreeze(call: &Call, body: NewFreeze) -> Answer<Changed> {
     let (freeze, client) = read_freeze(call, body)?;
     let mut result = Changed::of(false, 0);
-    for Freeze { scope, actor, reason } in for_each_name(call, freeze).await? {
+    for Freeze { scope, actor, reason } in for_each_name(call, freeze.clone()).await? {
         let answer = client.unfreeze(&Unfreeze { scope, actor, reason }).await?;
         result = Changed::of(result.changed || answer.changed, answer.revision);
     }
+    result.warning = effects::warn_after_unfreeze(&client, &freeze.scope).await;
     Ok(result)
 }

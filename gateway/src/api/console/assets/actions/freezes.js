@@ -6,6 +6,7 @@ import { field, select } from "../parts/controls.js";
 import { ask } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { whoText } from "../text/names.js";
+import { withWarning } from "./amounts.js";
 import { reasonField } from "./common.js";
 
 /** @param {import("../app/types.js").Who} who */
@@ -32,8 +33,8 @@ export function unfreeze(frozen) {
   const { tenant, user, labels, route, model, region } = frozen;
   const reason = reasonField();
   const act = async () => {
-    await send("POST", "freezes/lift", { tenant, user, labels, route, model, region, reason: reason.read() });
-    return `The freeze of ${whoText(frozen)} is lifted.`;
+    const answer = await send("POST", "freezes/lift", { tenant, user, labels, route, model, region, reason: reason.read() });
+    return withWarning(`The freeze of ${whoText(frozen)} is lifted.`, answer);
   };
   const about = h("p", {}, "Its requests are admitted again, as far as its limits allow.");
   ask({ title: `Unfreeze ${whoText(frozen)}`, content: [about, reason.element], confirm: "Unfreeze", act });
