@@ -62,7 +62,7 @@ pub fn may_exceed_route(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {
         && evidence.may_name(trace, Model::Large.name())
 }
 
-/// When nothing else runs, `explain` and the request agree. It knows no quotas, and a rate may refill between the two.
+/// When nothing else runs, `explain` and the request agree. But a rate may refill between the two, and the request may wait.
 /// It predicts the first turn of a forwarded chat, so a limit with `counts` may hold more of such a chat.
 pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for trace in &evidence.traces {
@@ -81,15 +81,16 @@ pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             let kind = if trace.is_frozen() { "frozen" } else { error.code.as_str() };
             verdict.report_call(kind, trace, format!("explain admits it, and it gets: {}", error.message));
         }
-        let has_rate = evidence.list_limits(trace).iter().any(|limit| {
-            matches!(limit.kind, LimitKind::Rate { .. })
-                && limit.upstream.is_none()
-                && evidence.may_be_full(limit, trace)
-        });
+        let has_rate = evidence
+            .list_limits(trace)
+            .iter()
+            .any(|limit| matches!(limit.kind, LimitKind::Rate { .. }) && evidence.may_be_full(limit, trace));
         let has_unexplained_attempt = trace.attempts.iter().any(|attempt| {
             !explained.names_fallback || !evidence.list_roles(trace, attempt).contains(&Role::Fallback)
         });
-        if !explained.admits_smaller && !explained.admits_larger && has_unexplained_attempt && !has_rate {
+        let has_waited = trace.rows.iter().any(|row| row.waited_ms > 0);
+        let is_refused = !explained.admits_smaller && !explained.admits_larger;
+        if is_refused && has_unexplained_attempt && !has_rate && !has_waited {
             verdict.report_call("served", trace, "explain refuses it, and it is served".to_owned());
         }
     }

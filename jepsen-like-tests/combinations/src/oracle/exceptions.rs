@@ -124,7 +124,14 @@ pub const SLOW_LEDGER: Exception = Exception {
     words: "A request waits at most `ledger.deadline_ms` for the ledger.",
 };
 
-pub const ALL: [Exception; 19] = [
+/// The people of a case never sign in, so they have no team in which a removal would delete their keys.
+pub const NAME_UNFROZEN: Exception = Exception {
+    name: "name_unfrozen",
+    page: "guides/people.md",
+    words: "To let them work again in one tenant, lift the name's freezes there",
+};
+
+pub const ALL: [Exception; 20] = [
     KILLED_GATEWAY,
     UNREAD_FAILURE,
     REJECTED_REQUEST,
@@ -144,6 +151,7 @@ pub const ALL: [Exception; 19] = [
     SLOW_LINE,
     WAITS_AGAIN,
     SLOW_LEDGER,
+    NAME_UNFROZEN,
 ];
 
 #[cfg(test)]

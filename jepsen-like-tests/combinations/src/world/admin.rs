@@ -10,7 +10,7 @@ use super::World;
 use super::clock::{PATIENCE, poll, wait_until};
 use super::gateways::find_metric;
 use super::ledger::{GATEWAYS, OPERATOR_SECRET};
-use crate::case::acts::{Act, Frozen};
+use crate::case::acts::{Act, Frozen, PlanEdit};
 use crate::case::names::Caller;
 use crate::case::setup::{Limit, OnUnavailable, Scope};
 use crate::history::DoneAct;
@@ -89,15 +89,29 @@ impl World {
     async fn change_freezes(&self, path: &str, frozen: &Frozen) -> Result<(), String> {
         let Frozen { tenant, user, model } = frozen;
         for route in self.case.setup.list_routes() {
-            let body =
+            let mut body =
                 json!({"tenant": tenant, "user": user, "model": model, "route": route, "reason": "a test"});
-            self.administer(Method::POST, path, &body).await?;
+            let answer = self.fetch_decision(Method::POST, path, &body).await?;
+            // A new price can change the listed name of a frozen model. The admin then lifts what the warning names.
+            let has_new_price =
+                self.acts.lock().iter().any(|done| matches!(done.act, Act::Publish(PlanEdit::AddPrice(..))));
+            let warning = answer["warning"].as_str().filter(|_| has_new_price && model.is_some());
+            if let Some((_, quoted)) = warning.and_then(|warning| warning.split_once("still have a freeze")) {
+                for name in quoted.split('"').skip(1).step_by(2) {
+                    body["model"] = name.into();
+                    self.administer(Method::POST, path, &body).await?;
+                }
+            }
         }
         Ok(())
     }
 
-    /// Calls the admin API at each gateway in turn, until one gets the ledger's decision.
     async fn administer(&self, method: Method, path: &str, body: &Value) -> Result<(), String> {
+        self.fetch_decision(method, path, body).await.map(drop)
+    }
+
+    /// Calls the admin API at each gateway in turn, until one gets the ledger's decision.
+    async fn fetch_decision(&self, method: Method, path: &str, body: &Value) -> Result<Value, String> {
         let path = format!("/api/admin/{path}");
         let mut gateway = 0;
         let mut last_failure = String::new();
@@ -112,7 +126,7 @@ impl World {
         // An earlier try may have removed the key, and a request may not be booked yet when it is refunded.
         let may_be_missing = method == Method::DELETE || path.ends_with("/reverse");
         if response.status < 300 || (response.status == 404 && may_be_missing) {
-            return Ok(());
+            return Ok(serde_json::from_str(&response.text).unwrap_or_default());
         }
         Err(format!("{method} {path} got {}: {}", response.status, response.text))
     }
