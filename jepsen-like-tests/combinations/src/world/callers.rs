@@ -48,6 +48,7 @@ impl World {
         let estimate = request.bound_prompt_estimate();
         let smaller = self.explain(request, *estimate.start()).await;
         let larger = self.explain(request, *estimate.end()).await;
+        let waiting = count_waiting(larger.as_ref());
         let explained = smaller.zip(larger).and_then(|(smaller, larger)| {
             let warning = larger["warning"].as_str().unwrap_or_default();
             Some(Explained {
@@ -57,6 +58,13 @@ impl World {
             })
         });
         self.call(number, 0, request.gateway, explained).await;
+
+        // The place of a request that has left lapses later. If that has just happened, the call has met another line.
+        if waiting > 0 && count_waiting(self.explain(request, *estimate.end()).await.as_ref()) < waiting {
+            for call in self.calls.lock().iter_mut().filter(|call| call.request == number) {
+                call.explained = None;
+            }
+        }
     }
 
     async fn explain(&self, request: &Request, prompt_tokens: u64) -> Option<serde_json::Value> {
@@ -203,4 +211,9 @@ fn read_decision(request: &Request, explanation: &serde_json::Value) -> Option<b
     }
     // A dry run shows what the limits would decide, and refuses nothing.
     Some(explanation["admitted"].as_bool()? || explanation["lane"] == "shadow")
+}
+
+/// The requests in the line at which an explanation stops.
+fn count_waiting(explanation: Option<&serde_json::Value>) -> u64 {
+    explanation.and_then(|explanation| explanation["stop"]["waiting"].as_u64()).unwrap_or(0)
 }
