@@ -23,8 +23,11 @@ use crate::admission::engine::limits::{
 };
 use crate::{CallError, Client, Labels, Rejection, SentLabels, TenantId, Unit, v1};
 
-/// The freezes of one tenant, by user. Each has its scope and at most one label.
-type TenantFreezes = HashMap<Option<UserId>, Vec<(FreezeScope, Labels)>>;
+/// A scope, and at most one label.
+type Freeze = (FreezeScope, Labels);
+
+/// The freezes of one tenant, by user.
+type TenantFreezes = HashMap<Option<UserId>, Vec<Freeze>>;
 
 /// What this gateway knows of the ledger's freezes.
 pub(crate) struct Freezes {
@@ -47,8 +50,8 @@ impl Freezes {
         Freezes { by_tenant: RwLock::default(), outdated: Mutex::default(), changed: Notify::new(), count }
     }
 
-    /// Whether this caller is frozen specifically for a provider's model. False if a freeze covers all models of the
-    /// request.
+    /// Whether this caller is frozen specifically for a provider's model. A freeze that covers all models of the request
+    /// does not count: the ledger checks it, and may have lifted it already.
     pub(crate) fn covers_model(
         &self,
         request: &Request,
@@ -56,14 +59,14 @@ impl Freezes {
         model: &str,
         policy: &Policy,
     ) -> bool {
-        if !self.by_tenant.read().contains_key(&request.tenant) {
-            return false;
-        }
-        let covers = |names: ModelNames| {
-            self.find_rejection(&NamedRequest::new(request.clone(), names), labels, policy).is_some()
-        };
-        covers(policy.name_models(request, &[model], &[]).unwrap_or_default())
-            && !covers(ModelNames::default())
+        let by_tenant = self.by_tenant.read();
+        let Some(freezes) = by_tenant.get(&request.tenant) else { return false };
+        let names = policy.name_models(request, &[model], &[]).unwrap_or_default();
+        let with_model = NamedRequest::new(request.clone(), names);
+        let without_model = NamedRequest::new(request.clone(), ModelNames::default());
+        list_callers_freezes(freezes, request).any(|freeze| {
+            covers(freeze, &with_model, labels, policy) && !covers(freeze, &without_model, labels, policy)
+        })
     }
 
     /// The refusal of a request, if a freeze covers it.
@@ -74,26 +77,11 @@ impl Freezes {
         policy: &Policy,
     ) -> Option<Rejection> {
         let by_tenant = self.by_tenant.read();
-        let by_user = by_tenant.get(&request.tenant)?;
-        let route = &policy.route_for(request)?.name;
-        let sent = labels.all();
-        // Only the ledger knows the labels of a tenant. If a freeze of this tenant names such a label, assume that the
-        // tenant has it.
-        let has_label = |label: (&str, &str)| {
-            policy.plan().source_of(label.0) == Some(LabelSource::Tenant)
-                || sent.iter().any(|sent_label| sent_label == label)
-        };
-        // Check the freezes of the whole tenant (`None`), then those of the user.
-        let mut freezes = [&None, &request.user].into_iter().filter_map(|user| by_user.get(user)).flatten();
-        let (scope, _) = freezes.find(|(scope, labels)| {
-            scope.route == *route
-                && scope.model.as_ref().is_none_or(|frozen| request.all_names().any(|name| name == frozen))
-                && (scope.region.is_none() || scope.region == request.region)
-                && labels.iter().all(has_label)
-        })?;
+        let (scope, _) = list_callers_freezes(by_tenant.get(&request.tenant)?, request)
+            .find(|freeze| covers(freeze, request, labels, policy))?;
         Some(Rejection {
             generation: policy.generation(),
-            limit: route.into(),
+            limit: (&scope.route).into(),
             level: if scope.user.is_some() { Level::User } else { Level::Tenant },
             unit: Unit::Requests,
             reason: Reason::Frozen,
@@ -183,6 +171,33 @@ impl Freezes {
     }
 }
 
+/// The freezes of the whole tenant, and then those of the request's user.
+fn list_callers_freezes<'a>(
+    freezes: &'a TenantFreezes,
+    request: &'a Request,
+) -> impl Iterator<Item = &'a Freeze> {
+    [&None, &request.user].into_iter().filter_map(|user| freezes.get(user)).flatten()
+}
+
+/// Whether a freeze of the request's caller covers the request.
+fn covers(
+    (scope, frozen_labels): &Freeze,
+    request: &NamedRequest,
+    labels: &SentLabels,
+    policy: &Policy,
+) -> bool {
+    // Only the ledger knows the labels of a tenant. If a freeze of this tenant names such a label, assume that the
+    // tenant has it.
+    let has_label = |label: (&str, &str)| {
+        policy.plan().source_of(label.0) == Some(LabelSource::Tenant)
+            || labels.all().iter().any(|sent_label| sent_label == label)
+    };
+    policy.route_for(request).is_some_and(|route| route.name == scope.route)
+        && scope.model.as_ref().is_none_or(|frozen| request.all_names().any(|name| name == frozen))
+        && (scope.region.is_none() || scope.region == request.region)
+        && frozen_labels.iter().all(has_label)
+}
+
 fn needs_freezes(policy: &Policy) -> bool {
     policy.plan().routes.iter().any(|route| route.on_unavailable != OnUnavailable::Closed)
 }
@@ -219,4 +234,26 @@ fn replaces_models(policy: &Policy) -> bool {
     let mut rewrites =
         policy.plan().routes.iter().flat_map(|route| [&route.degrade.light, &route.degrade.heavy]);
     policy.model_settings.has_aliases() || rewrites.any(|rewrite| !rewrite.models.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    /// The copy may still have a freeze of the caller that the ledger has lifted.
+    #[test]
+    fn a_freeze_of_the_caller_hides_no_freeze_of_a_model() {
+        let plan = "schema: admissionBudget.v1\nroutes: [{ name: chat }]\nlimits: {}\n";
+        let policy = Policy::from_plan_text(plan, true);
+        let request = crate::Request::new("acme", "chat").to_reserve(0, 0).unwrap().request;
+        let of_caller = FreezeScope::of_route(request.tenant.clone(), None, "chat".parse().unwrap());
+        let of_model = FreezeScope { model: Some("small".parse().unwrap()), ..of_caller.clone() };
+        let scopes = vec![(of_caller, Labels::default()), (of_model, Labels::default())];
+        let freezes = Freezes::new(Gauge::default());
+        freezes.by_tenant.write().insert(request.tenant.clone(), [(None, scopes)].into());
+
+        let covers = |model| freezes.covers_model(&request, &SentLabels::default(), model, &policy);
+        assert_eq!([covers("small"), covers("large")], [true, false]);
+    }
 }
