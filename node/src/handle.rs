@@ -127,7 +127,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     }
 
     /// The requests that wait at this node.
-    pub(crate) fn list_waiting(&self) -> Vec<crate::propose::line::WaitingRequest> {
+    pub(crate) fn list_waiting(&self) -> Arc<crate::propose::line::WaitingList> {
         self.lines().list_waiting(self.now_ms())
     }
 

@@ -30,6 +30,9 @@ pub(crate) const REBUILD_MS: u64 = PAUSE_MS_MAX;
 pub(crate) const FORECAST_MS_MIN: u64 = 20;
 pub(crate) const FORECAST_PLACES_PER_MS: u64 = 8;
 
+/// A list of the waiting requests is used again for 1 ms for every so many places: 256 ms if the lines are full.
+pub(crate) const LISTED_PLACES_PER_MS: u64 = 32;
+
 /// The *pace* is how fast a line has recently moved. It is measured over about this time, or longer if fewer than
 /// [`PACE_CALLS_MIN`] places have had their turn.
 pub(crate) const PACE_WINDOW_MS: u64 = 4_000;

@@ -229,10 +229,9 @@ impl LimitsService {
                 rate_tokens: wire.rate_tokens,
                 ..ReserveOptions::default()
             },
-            lines,
-            node_lines: self.cx.node.lines(),
+            question: lines,
+            lines: self.cx.node.lines(),
             waiting: self.cx.node.list_waiting(),
-            holds_back: Default::default(),
             now_ms,
         });
         self.cx.read_with_permissions(|permissions, book| {

@@ -1,13 +1,12 @@
 //! Adds to an explanation the quotas of providers, and the line or quota at which the request would stop. It asks the book
 //! for the same demand as the lines do, but takes no place.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use holdfast_ledger::answer::Refusal;
-use holdfast_ledger::capacity::{BalanceDemand, LineRefusal, ReserveOptions, UpstreamAttempt};
+use holdfast_ledger::capacity::{BalanceDemand, Demand, LineRefusal, ReserveOptions, UpstreamAttempt};
 use holdfast_ledger::command::{Request, Reserve, Sender};
-use holdfast_ledger::labels::{Explanation, LineageId, SentLabels};
+use holdfast_ledger::labels::{Explanation, SentLabels};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Book, Command, ReservationId};
 use holdfast_proto::convert::commands::decode_attempt;
@@ -15,29 +14,27 @@ use holdfast_proto::{FieldError, v1};
 
 use crate::api::access::Permissions;
 use crate::limits::line::ATTEMPTS_EXPLAINED_MAX;
-use crate::propose::line::{Lines, WaitingRequest};
+use crate::propose::line::{Lines, WaitingList};
 
 /// A request that is explained, and the lines that it would meet.
 pub(super) struct StopSearch<'a> {
     pub(super) request: &'a Request,
     pub(super) labels: &'a SentLabels,
     pub(super) options: ReserveOptions,
-    pub(super) lines: &'a v1::ExplainLines,
-    pub(super) node_lines: &'a Lines,
-    pub(super) waiting: Vec<WaitingRequest>,
-    /// The answers of [`Lines::would_hold_back`]. It copies a line, so it is asked only once for each balance.
-    pub(super) holds_back: HashMap<Arc<LineageId>, bool>,
+    pub(super) question: &'a v1::ExplainLines,
+    pub(super) lines: &'a Lines,
+    pub(super) waiting: Arc<WaitingList>,
     pub(super) now_ms: u64,
 }
 
 impl StopSearch<'_> {
     pub(super) fn complete(
-        mut self,
+        &self,
         explanation: &mut Explanation,
         permissions: Permissions<'_>,
         book: &Book,
     ) -> Result<Option<v1::ExplainedStop>, FieldError> {
-        if self.lines.attempts.len() > ATTEMPTS_EXPLAINED_MAX {
+        if self.question.attempts.len() > ATTEMPTS_EXPLAINED_MAX {
             return Err(FieldError::new(
                 "lines.attempts",
                 format!("has more than {ATTEMPTS_EXPLAINED_MAX} entries"),
@@ -45,14 +42,19 @@ impl StopSearch<'_> {
         }
         let mut at_quotas = Vec::new();
         let mut knows_all_quotas = self.request.model.is_some();
-        for attempt in &self.lines.attempts {
-            let mut quotas = self.list_balances(book, Some(decode_attempt(attempt)?));
-            quotas.retain(|balance| balance.is_quota);
+        for attempt in &self.question.attempts {
+            let demand = self.find_demand(book, Some(decode_attempt(attempt)?));
+            let demand = demand.map(|mut demand| {
+                demand.balances.retain(|balance| balance.is_quota);
+                demand
+            });
+            let quotas = demand.as_ref().map_or(&[][..], |demand| &demand.balances);
             knows_all_quotas &= !quotas.is_empty();
-            for quota in &quotas {
+            for quota in quotas {
                 self.add_quota(explanation, book, quota);
             }
-            at_quotas.push(self.find_stopping(quotas).map(|quota| (quota, Some(attempt.upstream.clone()))));
+            let stopping = demand.and_then(|demand| self.find_stopping(&demand));
+            at_quotas.push(stopping.map(|quota| (quota, Some(attempt.upstream.clone()))));
         }
         if let Some(published) = book.plan().filter(|_| knows_all_quotas) {
             for (limit, why) in &mut explanation.skipped {
@@ -64,18 +66,18 @@ impl StopSearch<'_> {
         // One upstream with room is enough. Otherwise the request waits if any quota lets it.
         let at_quotas: Vec<_> = at_quotas.into_iter().collect::<Option<_>>().unwrap_or_default();
         let at_quota = at_quotas.into_iter().min_by_key(|(quota, _)| quota.wait_max_ms == 0);
-        let own = self.list_balances(book, None);
-        let at_own_limit = self.find_stopping(own).map(|balance| (balance, None));
+        let own_demand = self.find_demand(book, None);
+        let at_own_limit =
+            own_demand.and_then(|demand| self.find_stopping(&demand)).map(|balance| (balance, None));
         let Some((balance, upstream)) = at_own_limit.or(at_quota) else { return Ok(None) };
 
-        let is_certain = upstream.is_none() || self.lines.is_complete;
+        let is_certain = upstream.is_none() || self.question.is_complete;
         if is_certain && explanation.lane == Lane::Enforced {
             let refusal = explanation.decision.clone().err().unwrap_or_else(|| balance.refusal.clone());
             explanation.decision = Err(self.add_line(refusal, &balance));
         }
-        let visible = self.waiting.iter().filter(|other| {
-            other.balance == balance.key && permissions.sees(&other.tenant, other.user.as_ref())
-        });
+        let waiting = self.waiting.get(&balance.key).into_iter().flatten();
+        let visible = waiting.filter(|other| permissions.sees(&other.tenant, other.user.as_ref()));
         let waits_ms = Vec::from_iter(visible.map(|other| self.now_ms.saturating_sub(other.since_ms)));
         Ok(Some(v1::ExplainedStop {
             limit: balance.key.limit.to_string(),
@@ -86,13 +88,8 @@ impl StopSearch<'_> {
         }))
     }
 
-    /// Empty if the book refuses the request, and waiting cannot change that.
-    /// Also asks the lines at these balances.
-    fn list_balances(
-        &mut self,
-        book: &Book,
-        next_attempt: Option<Box<UpstreamAttempt>>,
-    ) -> Vec<BalanceDemand> {
+    /// `None` if the book refuses the request, and waiting cannot change that.
+    fn find_demand(&self, book: &Book, next_attempt: Option<Box<UpstreamAttempt>>) -> Option<Demand> {
         let reserve = Reserve {
             id: ReservationId::from_parts(self.now_ms.max(book.clock_ms()), 0),
             attempt: 1,
@@ -104,25 +101,20 @@ impl StopSearch<'_> {
             .with_labels(self.labels.clone())
             .with_options(Some(Arc::new(ReserveOptions { next_attempt, ..self.options.clone() })))
             .sent_by(Some(&Sender::Gateway));
-        let Some(demand) = book.demand(&command, self.now_ms) else { return Vec::new() };
-        for balance in &demand.balances {
-            if !balance.is_short && self.has_line(balance) {
-                self.holds_back.entry(Arc::clone(&balance.key)).or_insert_with(|| {
-                    self.node_lines.would_hold_back(self.request, &demand, balance, self.now_ms)
-                });
-            }
-        }
-        demand.balances
+        book.demand(&command, self.now_ms)
     }
 
     fn has_line(&self, balance: &BalanceDemand) -> bool {
-        balance.keeps_order && self.waiting.iter().any(|other| other.balance == balance.key)
+        balance.keeps_order && self.waiting.contains_key(&balance.key)
     }
 
-    fn find_stopping(&self, balances: Vec<BalanceDemand>) -> Option<BalanceDemand> {
-        balances
-            .into_iter()
-            .find(|balance| balance.is_short || self.holds_back.get(&balance.key) == Some(&true))
+    fn find_stopping(&self, demand: &Demand) -> Option<BalanceDemand> {
+        let stops = |balance: &&BalanceDemand| {
+            balance.is_short
+                || (self.has_line(balance)
+                    && self.lines.would_hold_back(self.request, demand, balance, self.now_ms))
+        };
+        demand.balances.iter().find(stops).cloned()
     }
 
     /// The refusal as the line at this balance would give it.

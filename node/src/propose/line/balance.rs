@@ -18,7 +18,6 @@ use crate::limits::line::{
 type Owner = (TenantId, Option<UserId>);
 
 /// A place that is called counts as running in `order`.
-#[derive(Clone)]
 pub(super) struct BalanceLine {
     order: FairQueue,
     entries: BTreeMap<Ticket, Entry>,
@@ -38,7 +37,6 @@ pub(super) struct BalanceLine {
     refill: Option<(u64, u64)>,
 }
 
-#[derive(Clone)]
 struct Entry {
     owner: Owner,
     cost: u64,
@@ -47,7 +45,6 @@ struct Entry {
 }
 
 /// The recent calls of a line.
-#[derive(Clone)]
 struct Pace {
     since_ms: u64,
     calls: u32,
@@ -147,21 +144,55 @@ impl BalanceLine {
         self.refill = balance.refill;
         self.set_cost(asking, balance.cost);
         if now_ms < self.rebuilds_until_ms && !self.is_called(asking) {
-            // A request may use what no waiter needs, unless it would overtake a waiter of its own user.
-            let owner_cost = self.by_owner.get(&self.entries[&asking].owner);
-            let is_alone = owner_cost.is_none_or(|cost| *cost == i128::from(balance.cost));
-            return is_alone && self.total <= balance.available && !balance.is_short;
+            return self.passes_during_rebuild(asking, balance);
         }
-        while now_ms >= self.rebuilds_until_ms
-            && let Some(cost) = self.order.peek().map(|first| self.entries[&first].cost)
-            && self.set_aside + i128::from(cost) <= balance.available
-        {
-            self.order.start_next();
-            self.set_aside += i128::from(cost);
-            self.called += i128::from(cost);
-            self.pace.add(cost, now_ms);
+        while now_ms >= self.rebuilds_until_ms && self.has_room_for_first(balance) {
+            self.call_first(now_ms);
         }
         self.is_called(asking) && !balance.is_short
+    }
+
+    /// Whether a new request would have to wait. Like any ask, it calls the places ahead of it that fit. But it is not called
+    /// itself, and leaves at once, so it changes neither a share nor the pace.
+    pub(super) fn would_hold_back(
+        &mut self,
+        turn: Turn,
+        user: Option<UserId>,
+        balance: &BalanceDemand,
+        now_ms: u64,
+    ) -> bool {
+        let Some(asking) = self.join(turn, user, u128::MAX) else { return true };
+        let passes = if now_ms < self.rebuilds_until_ms {
+            self.passes_during_rebuild(asking, balance)
+        } else {
+            while self.order.peek() != Some(asking) && self.has_room_for_first(balance) {
+                self.call_first(now_ms);
+            }
+            self.has_room_for_first(balance) && !balance.is_short
+        };
+        self.withdraw(asking);
+        !passes
+    }
+
+    /// A request may use what no waiter needs, unless it would overtake a waiter of its own user.
+    fn passes_during_rebuild(&self, asking: Ticket, balance: &BalanceDemand) -> bool {
+        let owner_cost = self.by_owner.get(&self.entries[&asking].owner);
+        let is_alone = owner_cost.is_none_or(|cost| *cost == i128::from(balance.cost));
+        is_alone && self.total <= balance.available && !balance.is_short
+    }
+
+    fn has_room_for_first(&self, balance: &BalanceDemand) -> bool {
+        self.order
+            .peek()
+            .is_some_and(|first| self.set_aside + i128::from(self.entries[&first].cost) <= balance.available)
+    }
+
+    fn call_first(&mut self, now_ms: u64) {
+        let first = self.order.start_next().expect("a place waits, and the order has no maximum of slots");
+        let cost = self.entries[&first].cost;
+        self.set_aside += i128::from(cost);
+        self.called += i128::from(cost);
+        self.pace.add(cost, now_ms);
     }
 
     pub(super) fn is_called(&self, ticket: Ticket) -> bool {

@@ -18,6 +18,7 @@ mod positions;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_ceiling::limits::SHARE_PERCENT;
@@ -25,14 +26,14 @@ use holdfast_ceiling::{Ceiling, Ceilings};
 use holdfast_ledger::capacity::{BalanceDemand, Demand, LineRefusal};
 use holdfast_ledger::command::Request;
 use holdfast_ledger::ids::LimitId;
+use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::{Answer, Book, Command, Receipt, Refusal};
 use parking_lot::Mutex;
 
 use self::ask::Ask;
-use self::places::Places;
-pub(crate) use self::places::WaitingRequest;
+use self::places::{Places, WaitingRequest};
 use self::positions::make_turn;
-use crate::limits::line::PLACES_MAX;
+use crate::limits::line::{LISTED_PLACES_PER_MS, PLACES_MAX};
 use crate::metrics::counters::LineFigures;
 
 /// All lines of one node.
@@ -40,12 +41,22 @@ pub(crate) struct Lines {
     places: Mutex<Places>,
     /// While this is false, no reserve takes the lock.
     has_places: AtomicBool,
+    last_list: Mutex<LastList>,
+}
+
+/// The requests that wait for each balance.
+pub(crate) type WaitingList = BTreeMap<Arc<LineageId>, Vec<WaitingRequest>>;
+
+#[derive(Default)]
+struct LastList {
+    list: Arc<WaitingList>,
+    outdated_at_ms: u64,
 }
 
 impl Default for Lines {
     fn default() -> Lines {
         let places = Places::new(Ceiling::new("places", PLACES_MAX, SHARE_PERCENT));
-        Lines { places: Mutex::new(places), has_places: AtomicBool::new(false) }
+        Lines { places: Mutex::new(places), has_places: AtomicBool::new(false), last_list: Mutex::default() }
     }
 }
 
@@ -168,11 +179,22 @@ impl Lines {
         self.change(now_ms, |places| places.figures())
     }
 
-    pub(crate) fn list_waiting(&self, now_ms: u64) -> Vec<WaitingRequest> {
-        self.change(now_ms, |places| places.list_waiting())
+    /// Making the list stops all asks. So a long list is used again for a while, however many callers read it.
+    pub(crate) fn list_waiting(&self, now_ms: u64) -> Arc<WaitingList> {
+        let mut last = self.last_list.lock();
+        if now_ms >= last.outdated_at_ms {
+            let requests = self.change(now_ms, |places| places.list_waiting());
+            let outdated_at_ms = now_ms + requests.len() as u64 / LISTED_PLACES_PER_MS;
+            let mut list = WaitingList::new();
+            for request in requests {
+                list.entry(Arc::clone(&request.balance)).or_default().push(request);
+            }
+            *last = LastList { list: Arc::new(list), outdated_at_ms };
+        }
+        Arc::clone(&last.list)
     }
 
-    /// Whether the line at `balance` would hold a new request back. The request joins a copy of the line, so nothing changes.
+    /// Whether the line at `balance` would hold a new request back.
     pub(crate) fn would_hold_back(
         &self,
         request: &Request,
@@ -180,10 +202,11 @@ impl Lines {
         balance: &BalanceDemand,
         now_ms: u64,
     ) -> bool {
-        let copy = self.change(now_ms, |places| places.lines.find_line(&balance.key).cloned());
-        let Some(mut line) = copy else { return false };
-        line.join(make_turn(request, demand, balance), request.user.clone(), u128::MAX)
-            .is_none_or(|ticket| !line.advance(ticket, balance, now_ms))
+        let turn = make_turn(request, demand, balance);
+        self.change(now_ms, |places| {
+            let line = places.lines.find_line(&balance.key);
+            line.is_some_and(|line| line.would_hold_back(turn, request.user.clone(), balance, now_ms))
+        })
     }
 
     pub(crate) fn count_places_in(&self, ceilings: &Ceilings) {

@@ -134,14 +134,15 @@ impl RateList {
     }
 
     fn count_waiting(&self, cx: &Context) -> BTreeMap<Arc<LineageId>, Parts> {
-        let mut waiting = cx.node.list_waiting();
+        let waiting = cx.node.list_waiting();
+        let mut requests = Vec::from_iter(waiting.values().flatten());
         self.read(cx, |permissions, _| {
-            waiting.retain(|request| self.counts(permissions, &request.tenant, request.user.as_ref()));
+            requests.retain(|request| self.counts(permissions, &request.tenant, request.user.as_ref()));
         });
         let mut balances: BTreeMap<_, Parts> = BTreeMap::new();
-        for request in waiting {
-            let part =
-                balances.entry(request.balance).or_default().entry(request.tenant.to_string()).or_default();
+        for request in requests {
+            let parts = balances.entry(Arc::clone(&request.balance)).or_default();
+            let part = parts.entry(request.tenant.to_string()).or_default();
             part.waiting += 1;
             part.longest_wait_ms = part.longest_wait_ms.max(self.at_ms.saturating_sub(request.since_ms));
         }

@@ -3,6 +3,7 @@
 
 mod gateway_loop;
 mod quotas;
+mod reads;
 mod shares;
 mod waits;
 
