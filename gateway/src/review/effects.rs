@@ -65,7 +65,13 @@ pub fn warn_of_freeze(plan: &Plan, scope: &FreezeScope) -> Option<String> {
 /// A warning if models are still frozen for the same callers after an unfreeze. One of them may be a name
 /// of the unfrozen model, such as an alias that only the gateways know, or its listed name in an earlier plan.
 pub async fn warn_after_unfreeze(client: &Client, lifted: &FreezeScope) -> Option<String> {
-    let quota = client.quota(lifted.tenant.as_str(), lifted.user.as_ref().map(UserId::as_str)).await.ok()?;
+    let Ok(quota) = client.quota(lifted.tenant.as_str(), lifted.user.as_ref().map(UserId::as_str)).await
+    else {
+        return Some(
+            "the remaining freezes could not be read, so a model may still have a freeze on this route"
+                .to_owned(),
+        );
+    };
     let scopes = quota.freezes.into_iter().filter_map(|freeze| freeze.scope);
     let on_route = scopes.filter(|scope| scope.route == lifted.route.as_str());
     let names: BTreeSet<String> = on_route.filter_map(|scope| Some(format!("{:?}", scope.model?))).collect();

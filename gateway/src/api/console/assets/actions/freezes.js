@@ -36,6 +36,6 @@ export function unfreeze(frozen) {
     const answer = await send("POST", "freezes/lift", { tenant, user, labels, route, model, region, reason: reason.read() });
     return withWarning(`The freeze of ${whoText(frozen)} is lifted.`, answer);
   };
-  const about = h("p", {}, "Its requests are admitted again, as far as its limits allow.");
+  const about = h("p", {}, "Its requests are admitted again, unless a limit or another freeze refuses them.");
   ask({ title: `Unfreeze ${whoText(frozen)}`, content: [about, reason.element], confirm: "Unfreeze", act });
 }
