@@ -20,6 +20,13 @@ impl ErrorAnswer {
             .with_retry_after(1_000)
     }
 
+    /// The answer if `cause` has kept the id of a batch or background response out of the ledger. A retry would cost twice.
+    pub(crate) fn unstored_work(cause: &ErrorAnswer) -> ErrorAnswer {
+        let detail = "the provider has begun this work, but the rate limiter could not store its id, so you cannot get the \
+                      result; what has run is charged, and a new request is charged again";
+        ErrorAnswer::new(cause.status(), cause.code(), detail).without_retry()
+    }
+
     pub(crate) fn bad_upstream(what: &str) -> ErrorAnswer {
         ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", format!("the upstream failed: {what}"))
     }

@@ -183,6 +183,9 @@ async fn work_that_the_ledger_cannot_store_is_cancelled_and_its_id_is_not_told()
     }
     assert_eq!((whole.status.as_u16(), streamed.is_whole), (503, false));
     assert!(!whole.text.contains("resp_") && !streamed.text.contains("resp_"));
+    // The work is charged, so an SDK must not repeat it by itself.
+    assert_eq!(whole.headers.get("x-should-retry").map(|advice| advice.as_bytes()), Some(&b"false"[..]));
+    assert!(whole.text.contains("is charged") && !whole.text.contains("not served"), "{}", whole.text);
     world.cluster.start(0);
     for tenant in ["acme", "beta"] {
         assert!((1_000..1_100).contains(&world.used(tenant, "tokens").await), "{tenant}");

@@ -168,7 +168,9 @@ impl StoredCall {
         // it is complete.
         let stored = store.services.cut.run_until_cancelled(self.share(&location, tally, false)).await;
         WorkTask { counted: Some(counted), shared, tally: tally.clone(), location }.spawn(&store, false);
-        stored.unwrap_or_else(|| Err(ErrorAnswer::stopping()))
+        stored
+            .unwrap_or_else(|| Err(ErrorAnswer::stopping()))
+            .map_err(|cause| ErrorAnswer::unstored_work(&cause))
     }
 
     /// Removes the entry of work that has ended with its request. `is_exact`: the ledger has confirmed its real usage. Otherwise an
