@@ -98,6 +98,9 @@ pub struct Explained {
     /// It has warned that a fallback is asked first.
     #[serde(default)]
     pub names_fallback: bool,
+    /// It has named a limit at which the request would wait.
+    #[serde(default)]
+    pub names_wait: bool,
 }
 
 /// A request that has reached a provider.

@@ -88,7 +88,7 @@ pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
         let has_unexplained_attempt = trace.attempts.iter().any(|attempt| {
             !explained.names_fallback || !evidence.list_roles(trace, attempt).contains(&Role::Fallback)
         });
-        let has_waited = trace.rows.iter().any(|row| row.waited_ms > 0);
+        let has_waited = explained.names_wait && trace.rows.iter().any(|row| row.waited_ms > 0);
         let is_refused = !explained.admits_smaller && !explained.admits_larger;
         if is_refused && has_unexplained_attempt && !has_rate && !has_waited {
             verdict.report_call("served", trace, "explain refuses it, and it is served".to_owned());

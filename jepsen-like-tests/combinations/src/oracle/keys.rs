@@ -20,7 +20,7 @@ pub fn check_keys(evidence: &Evidence<'_>, verdict: &mut Verdict) {
         }
         let is_blocked = trace.error().is_some_and(|error| error.status == 409);
         let is_calm = !trace.is_disturbed && others.iter().all(|other| other.slack_ms < SETTLE_WAIT_MS);
-        if is_blocked && is_calm && others.iter().all(|other| leaves_key_free(other, trace)) {
+        if is_blocked && is_calm && others.iter().all(|other| leaves_key_free(evidence, other, trace)) {
             verdict.report_call(
                 "blocked",
                 trace,
@@ -55,9 +55,20 @@ fn check_single_run(
 }
 
 /// Whether the other call came later, or had failed at no cost before this one was sent.
-fn leaves_key_free(other: &Trace<'_>, trace: &Trace<'_>) -> bool {
+fn leaves_key_free(evidence: &Evidence<'_>, other: &Trace<'_>, trace: &Trace<'_>) -> bool {
     let is_free = other.attempts.iter().all(|attempt| !attempt.may_have_run() && !attempt.is_rejected());
     let has_failed = matches!(other.call.reply, Reply::Error(_)) && !other.is_disturbed;
-    other.call.sent_ms >= trace.call.ended_ms
-        || (is_free && has_failed && other.call.ended_ms <= trace.call.sent_ms)
+    precedes(evidence, trace, other) || (is_free && has_failed && precedes(evidence, other, trace))
+}
+
+/// Whether a call had ended when another call of its request was sent. Times of whole milliseconds cannot always tell. But
+/// after the calls that are sent at once, each call begins when all earlier ones have ended, and the history has them in that order.
+fn precedes(evidence: &Evidence<'_>, one: &Trace<'_>, other: &Trace<'_>) -> bool {
+    let calls = evidence.list_calls_of(one.call.request);
+    let find_position =
+        |trace: &Trace<'_>| calls.iter().position(|call| call.call.trace_id == trace.call.trace_id);
+    let sent_at_once = 1 + one.request.repeats.iter().filter(|repeat| repeat.pause_ms.is_none()).count();
+    let is_sent_later =
+        find_position(other) >= Some(sent_at_once) && find_position(other) > find_position(one);
+    one.call.ended_ms < other.call.sent_ms || is_sent_later
 }

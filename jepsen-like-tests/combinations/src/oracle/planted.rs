@@ -7,10 +7,10 @@ use super::evidence::Evidence;
 use super::{CHECKERS, judge};
 use crate::case::acts::{Act, Fault, Frozen, PlanEdit, Trigger};
 use crate::case::names::{FRESH, Model};
-use crate::case::requests::{Behaviour, Request};
+use crate::case::requests::{Behaviour, Repeat, Request};
 use crate::case::setup::{Counts, Limit, LimitKind, OutputWeight, Scope, TOTAL, Unit};
 use crate::history::{
-    Attempt, Balance, DoneAct, DoneFault, ErrorReply, Event, Explained, History, Reply, Row, Subject,
+    Attempt, Balance, Call, DoneAct, DoneFault, ErrorReply, Event, Explained, History, Reply, Row, Subject,
 };
 use crate::known::is_known;
 
@@ -87,6 +87,17 @@ const PLANTS: &[(&str, Plant)] = &[
         let key = site.request().caller.key.clone();
         site.act_first(Act::RemoveKey(key))
     }),
+    // The person's name is unfrozen only after the call.
+    ("stop_holds/stopped_person", |site| {
+        let caller = site.request().caller.clone();
+        site.act_first(Act::Unfreeze(Frozen {
+            tenant: caller.tenant,
+            user: Some(caller.user.clone()),
+            model: None,
+        }))?;
+        site.history.acts[0].began_ms = 600_000;
+        site.act_first(Act::RemovePerson(caller.user))
+    }),
     ("stop_holds/after_waiting", |site| {
         site.add_line()?;
         site.attempt()?.arrived_ms += 60_000;
@@ -120,6 +131,7 @@ const PLANTS: &[(&str, Plant)] = &[
         });
         Some(())
     }),
+    ("one_run/blocked", |site| site.block_retry()),
     ("one_run/conflict", |site| site.error().map(|error| error.code = "idempotency_key_reused".to_owned())),
     ("budget_kept/exceeded", |site| site.add_limit(LimitKind::Budget, Unit::Tokens, 100)),
     ("budget_kept/exceeded", |site| {
@@ -235,9 +247,11 @@ const PLANTS: &[(&str, Plant)] = &[
         attempts.push(Attempt { id: attempts.len(), arrived_ms: 90_000, ended_ms: Some(90_000), ..answer });
         Some(())
     }),
+    ("explain_agrees/served", |site| site.refuse_in_explanation()),
+    // The request has waited, but `explain` has named no limit with a line.
     ("explain_agrees/served", |site| {
-        let refuses = Explained { admits_smaller: false, admits_larger: false, names_fallback: false };
-        site.history.calls[site.call].explained.as_mut().map(|explained| *explained = refuses)
+        site.answer_row()?.waited_ms = 1;
+        site.refuse_in_explanation()
     }),
     ("explain_agrees/insufficient_quota", |site| site.refuse(429, "insufficient_quota", Some(TOTAL))),
     ("reply_form/undocumented", |site| site.refuse(500, "internal", None)),
@@ -311,6 +325,34 @@ impl Site {
         let limit = limit.map(str::to_owned);
         *self.reply() =
             Reply::Error(ErrorReply { status, code: code.to_owned(), limit, ..ErrorReply::default() });
+        Some(())
+    }
+
+    fn refuse_in_explanation(&mut self) -> Option<()> {
+        let refuses = Explained {
+            admits_smaller: false,
+            admits_larger: false,
+            names_fallback: false,
+            names_wait: false,
+        };
+        self.history.calls[self.call].explained.as_mut().map(|explained| *explained = refuses)
+    }
+
+    /// Lets a call fail at no cost. Its retry in the same millisecond finds the key in use.
+    fn block_retry(&mut self) -> Option<()> {
+        self.request().repeats.is_empty().then_some(())?;
+        self.refuse(502, "upstream_failed", None)?;
+        self.attempt()?.behaviour = Behaviour::Fail(500);
+        self.request_mut().repeats = vec![Repeat { gateway: 0, pause_ms: Some(0) }];
+        let failed = self.history.calls[self.call].clone();
+        let reply =
+            Reply::Error(ErrorReply { status: 409, code: "in_progress".to_owned(), ..ErrorReply::default() });
+        self.history.calls.push(Call {
+            trace_id: "retry".to_owned(),
+            sent_ms: failed.ended_ms,
+            reply,
+            ..failed
+        });
         Some(())
     }
 

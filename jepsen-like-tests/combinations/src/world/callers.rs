@@ -55,6 +55,7 @@ impl World {
                 admits_smaller: read_decision(request, &smaller)?,
                 admits_larger: read_decision(request, &larger)?,
                 names_fallback: warning.contains(" go first to the fallback "),
+                names_wait: larger["stop"]["wait_max_ms"].as_u64().is_some_and(|wait_max_ms| wait_max_ms > 0),
             })
         });
         self.call(number, 0, request.gateway, explained).await;
