@@ -3,6 +3,8 @@
 //!
 //! The feature `no_thp` turns transparent huge pages off. Otherwise Linux fills each partly used huge page again within minutes, and
 //! a process keeps the largest size that its heap ever had. `MIMALLOC_ALLOW_THP=1` turns them on.
+//!
+//! zstd uses this allocator too. The C library's allocator would keep zstd's freed buffers in each of its arenas, up to eight for a core.
 
 use std::ffi::c_long;
 use std::time::Duration;
