@@ -61,7 +61,7 @@ impl WorkTask {
         let guard = RunningWorkGuard { store: Arc::clone(store), key };
         let permit = background.ceiling.count(Some(&tally.tenant), 1);
 
-        let poller = Poller {
+        let mut poller = Poller {
             upstream,
             tenant: tally.tenant.clone(),
             address: address.clone(),
@@ -85,7 +85,7 @@ impl WorkTask {
             let ended = store
                 .background
                 .stop
-                .run_until_cancelled(following.run(store, &poller, &settled_sender))
+                .run_until_cancelled(following.run(store, &mut poller, &settled_sender))
                 .await;
             // Only operations that the ledger counts can be resumed. The others end here, so that their shards can be closed.
             if let (None, Some(Execution::ByLedger(running))) = (ended, following.counted) {
@@ -104,7 +104,11 @@ impl WorkTask {
         }
     }
 
-    async fn run(&mut self, store: &Store, poller: &Poller, settled_sender: &watch::Sender<bool>) {
+    async fn run(&mut self, store: &Store, poller: &mut Poller, settled_sender: &watch::Sender<bool>) {
+        // The lines of a batch are priced while they are read.
+        if let Some(tally) = &mut poller.of_batch {
+            complete_prices(tally, store).await;
+        }
         let (outcome, received) = tokio::select! {
             ended = self.wait_until_ended(store, poller) => ended,
             () = self.keep_renewing(store, &poller.is_guest) => (PollOutcome::Settled, 0),
@@ -172,8 +176,7 @@ impl WorkTask {
 
     async fn settle(&mut self, store: &Store, outcome: PollOutcome) {
         let tally = &mut self.tally;
-        // After a restart, other models have the prices of the active plan.
-        tally.prices.policy = tally.prices.policy.take().or_else(|| store.services.admission.policy());
+        complete_prices(tally, store).await;
         // The flag says whether the provider has reported the usage, so that it is not a guess.
         let (is_reported, end) = match outcome {
             PollOutcome::Response(body) => (reports_completion(&body), tally.record_body(&body)),
@@ -231,6 +234,15 @@ impl WorkTask {
             .reports
             .book_lost(self.tally.report.as_deref(), tenant, *reservation, &end, details)
             .await;
+    }
+}
+
+/// The record of some work has only the prices of the models that its request names. If another model has answered, the active
+/// plan has its price. A gateway that has just started waits for that plan.
+async fn complete_prices(tally: &mut UsageTally, store: &Store) {
+    if tally.prices.policy.is_none() {
+        let mut latest = store.services.admission.watch_policy();
+        tally.prices.policy = latest.wait_for(Option::is_some).await.ok().and_then(|policy| policy.clone());
     }
 }
 
