@@ -105,20 +105,29 @@ async fn start_with(world: &World, data: &Path) -> RunningGateway {
     gateway
 }
 
-/// Kills a gateway when the ledger has issued its first shard, and the answer is still on its way. Returns the shard.
-async fn kill_before_certificate(world: &World, relay: &Relay) -> v1::ShardEntry {
+async fn start_behind(world: &World, relay: &Relay) -> RunningGateway {
     let gateway = world.gateway("a", |config| {
         cut_off_soon(config);
         config.endpoints = vec![relay.address.clone()];
     });
     let gateway = gateway.await;
     eventually("it is registered", async || boot_epoch(world).await).await;
+    gateway
+}
+
+async fn find_open_shard(world: &World) -> Option<v1::ShardEntry> {
+    let request = v1::ListShardsRequest { gateway: Some("a".into()), ..Default::default() };
+    world.ledger.shards(request).await.unwrap().shards.into_iter().next()
+}
+
+/// Kills a gateway when the ledger has issued or renewed its shard, and the answer is still on its way. Returns the shard.
+async fn kill_before_certificate(world: &World, relay: &Relay, gateway: RunningGateway) -> v1::ShardEntry {
+    let earlier_fence = find_open_shard(world).await.and_then(|shard| shard.fence);
     relay.forget_requests();
     // The start of an `IssueShardsRequest`: the gateway's name, and the length of its secret.
     relay.delay_after("\n\x01a\x12\x40", Way::Answers);
-    let issued = eventually("there is a shard", async || {
-        let request = v1::ListShardsRequest { gateway: Some("a".into()), ..Default::default() };
-        world.ledger.shards(request).await.unwrap().shards.into_iter().next()
+    let issued = eventually("there is a new certificate", async || {
+        find_open_shard(world).await.filter(|shard| shard.fence != earlier_fence)
     });
     // Requests count only when the gateway has the answer to its registration, so one may not be enough.
     let traffic = async {
@@ -139,9 +148,28 @@ async fn kill_before_certificate(world: &World, relay: &Relay) -> v1::ShardEntry
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_whose_certificate_never_arrived_comes_back_unused() {
     let (world, relay) = Relay::world(&plan(ROUTE, POOL)).await;
-    let shard = kill_before_certificate(&world, &relay).await;
+    let shard = kill_before_certificate(&world, &relay, start_behind(&world, &relay).await).await;
     assert_eq!(closed_by_next_start(&world, &shard.id).await, (None, None, requests(&shard.amounts)));
     assert_eq!(world.line("acme", None, "pool").await.in_shards, 0);
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_whose_renewal_got_no_answer_comes_back() {
+    let (world, relay) = Relay::world(&plan(ROUTE, POOL)).await;
+    let gateway = start_behind(&world, &relay).await;
+    // The first shard is small, so further requests make the gateway renew it.
+    eventually("the gateway has a shard", async || {
+        if find_open_shard(&world).await.is_none() {
+            gateway.chat("acme", json!({"max_tokens": 1})).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        gateway.get("/metrics", &[]).await.text.contains("holdfast_gateway_shards 1").then_some(())
+    })
+    .await;
+    let shard = kill_before_certificate(&world, &relay, gateway).await;
+    let (_, _, back) = closed_by_next_start(&world, &shard.id).await;
+    assert!(back > Some(0), "{back:?}");
     world.audit().await;
 }
 

@@ -91,9 +91,9 @@ pub(crate) const USED_KEYS_MAX: u64 = 100_000;
 /// The shortest pause between two closes of shards outside of a round. Each one looks at all subjects.
 pub(crate) const SHARD_YIELD_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long after a shard's id was made the ledger's certificate still counts as the answer to the first request, ms. It is half of
-/// the default round, so a renewal comes later.
-pub(crate) const SHARD_FIRST_ANSWER_MS: u64 = 5_000;
+/// How long after a request for a shard the ledger's certificate still counts as its answer, ms. It is half of the default round, so
+/// the next request comes later.
+pub(crate) const SHARD_ANSWER_MS: u64 = 5_000;
 
 /// How long the journal keeps the confirmed close of a shard, ms. A restore from an earlier backup needs it again.
 pub(crate) const SHARD_CLOSE_KEPT_MS: u64 = 7 * 24 * 3_600_000;

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use holdfast_proto::ledger::ids::ShardId;
 
+use super::journal::StoredCloseSuffix;
 use super::{Shards, ShardsState};
-use crate::admission::engine::limits::SHARD_FIRST_ANSWER_MS;
+use crate::admission::engine::limits::SHARD_ANSWER_MS;
 use crate::core::wallet::{NamedRun, ShardEnd};
 use crate::{CallError, v1};
 
@@ -22,6 +23,8 @@ pub(super) struct ClosedShard {
     pub(super) request: v1::CloseShardRequest,
     /// Says whose usage it is, in case a restore has lost the shard.
     pub(super) certificate: Option<v1::ShardCertificate>,
+    /// The ledger's time at which an earlier start last asked for the shard, if no certificate has answered that.
+    pub(super) asked_at_ms: Option<u64>,
     /// The number of the last request that was admitted from the shard.
     pub(super) last_run: u64,
     /// Whether the journal has the report, and no other entry of the shard.
@@ -48,7 +51,10 @@ impl Shards {
             if open == 0 {
                 let request = make_close_request(*id, secret, wallet.close(*id, now_ms));
                 let certificate = certificates.remove(id);
-                unconfirmed.insert(*id, ClosedShard { request, certificate, last_run, is_written: false });
+                unconfirmed.insert(
+                    *id,
+                    ClosedShard { request, certificate, asked_at_ms: None, last_run, is_written: false },
+                );
                 sources.forget(*id);
             }
             open > 0
@@ -63,9 +69,9 @@ impl Shards {
             unwritten.map(|(id, ended)| (*id, ended.clone())).collect()
         };
         let written = unwritten.into_iter().map(async |(id, ended)| {
+            let suffix = StoredCloseSuffix { certificate: ended.certificate, asked_at_ms: ended.asked_at_ms };
             // If the journal fails, the gateway stops.
-            let written =
-                self.journal.write_close(id, &ended.request, ended.certificate, ended.last_run).await;
+            let written = self.journal.write_close(id, &ended.request, &suffix, ended.last_run).await;
             written.is_ok().then_some(id)
         });
         let written = join_all(written).await;
@@ -90,13 +96,13 @@ impl Shards {
             // cover yet. A run that arrives later needs an extra row to correct that.
             self.journal.runs.send_briefly().await;
         }
-        for (id, ClosedShard { mut request, certificate, .. }) in written {
-            if request.journal == Some(UNKNOWN_FENCE) {
+        for (id, ClosedShard { mut request, certificate, asked_at_ms, .. }) in written {
+            if let Some(asked_at_ms) = asked_at_ms {
                 let Ok(listed) = self.find_listed_shard(id).await else { return };
-                // A later certificate may be a renewal. Then this journal is an old copy, which may lack runs.
-                let latest_ms = id.time_ms().saturating_add(SHARD_FIRST_ANSWER_MS);
-                let first = listed.filter(|shard| shard.issued_at_ms <= latest_ms);
-                request.journal = first.and_then(|shard| shard.fence).or(request.journal);
+                // A later certificate answers a later request. Then this journal is an old copy, which may lack runs.
+                let latest_ms = asked_at_ms.saturating_add(SHARD_ANSWER_MS);
+                let answered = listed.filter(|shard| shard.issued_at_ms <= latest_ms);
+                request.journal = answered.and_then(|shard| shard.fence).or(request.journal);
             }
             match self.client.close_shard(request.clone()).await.map_err(CallError::without_access) {
                 Ok(_) => self.keep_confirmed_close(id, request, certificate).await,

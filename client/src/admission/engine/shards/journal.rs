@@ -2,7 +2,7 @@
 //! used. node/FORMATS.md describes the entries. They are written in this order:
 //!
 //! 1. A new shard is written, with the secret of this start, before the ledger is asked for it.
-//! 2. Its certificate is added before the shard admits anything.
+//! 2. Its certificate is added before the shard admits anything. Each further request for the shard is noted before it is sent.
 //! 3. A run is written before it goes upstream, and its end soon afterwards. If the end is missing, its usage is unknown.
 //!    Its row for the usage record is written together with its end.
 //! 4. The report to the ledger is written before it is sent. Then the other entries of the shard are removed.
@@ -31,6 +31,9 @@ pub(super) struct StoredShard {
     /// The newest certificate. `None` until the ledger has answered.
     #[prost(message, optional, tag = "2")]
     pub(super) certificate: Option<v1::ShardCertificate>,
+    /// The ledger's time of the last further request for the shard, until a certificate answers it.
+    #[prost(uint64, optional, tag = "3")]
+    pub(super) asked_at_ms: Option<u64>,
 }
 
 /// Follows the `CloseShardRequest` in the entry of a closed shard. Each of the two messages skips the fields of the other.
@@ -39,6 +42,9 @@ pub(super) struct StoredCloseSuffix {
     /// The shard's last certificate.
     #[prost(message, optional, tag = "100")]
     pub(super) certificate: Option<v1::ShardCertificate>,
+    /// As in [`StoredShard`].
+    #[prost(uint64, optional, tag = "101")]
+    pub(super) asked_at_ms: Option<u64>,
 }
 
 /// A report that the ledger has confirmed. Has no `Debug` output, because the report contains a secret.
@@ -82,9 +88,21 @@ impl ShardJournal {
 
     /// Writes shards before the first request for them, so that the next start can close them if the answer never arrives.
     pub(super) async fn write_new_shards(&self, ids: &[ShardId], secret: &str) -> Result<(), JournalError> {
-        let value = StoredShard { secret: secret.to_owned(), certificate: None }.encode_to_vec();
+        let value = StoredShard { secret: secret.to_owned(), ..StoredShard::default() }.encode_to_vec();
         try_join_all(ids.iter().map(|id| self.write_shard(*id, value.clone()))).await?;
         Ok(())
+    }
+
+    /// Notes a further request for a shard, so that the next start can explain a certificate that it lacks.
+    pub(super) async fn write_renewal(
+        &self,
+        id: ShardId,
+        secret: &str,
+        certificate: Option<v1::ShardCertificate>,
+        asked_at_ms: u64,
+    ) -> Result<(), JournalError> {
+        let asked = StoredShard { secret: secret.to_owned(), certificate, asked_at_ms: Some(asked_at_ms) };
+        self.write_shard(id, asked.encode_to_vec()).await
     }
 
     /// Removes a shard whose first request the ledger has refused.
@@ -99,7 +117,11 @@ impl ShardJournal {
         secret: &str,
         certificate: &v1::ShardCertificate,
     ) -> Result<(), JournalError> {
-        let issued = StoredShard { secret: secret.to_owned(), certificate: Some(certificate.clone()) };
+        let issued = StoredShard {
+            secret: secret.to_owned(),
+            certificate: Some(certificate.clone()),
+            asked_at_ms: None,
+        };
         self.write_shard(id, issued.encode_to_vec()).await
     }
 
@@ -132,10 +154,10 @@ impl ShardJournal {
         &self,
         id: ShardId,
         request: &v1::CloseShardRequest,
-        certificate: Option<v1::ShardCertificate>,
+        suffix: &StoredCloseSuffix,
         last_run: u64,
     ) -> Result<(), JournalError> {
-        let value = [request.encode_to_vec(), StoredCloseSuffix { certificate }.encode_to_vec()].concat();
+        let value = [request.encode_to_vec(), suffix.encode_to_vec()].concat();
         self.journal.put(Space::SHARD_CLOSES, &shard_key(id), value).await?;
         for number in 1..=last_run {
             self.journal.forget(Space::SHARD_RUNS, &run_key(RunId { shard: id, number })).await;
@@ -179,12 +201,18 @@ mod tests {
     fn stored_bytes_do_not_change_by_accident() {
         let fence = v1::Fence { term: 1, index: 2, position: 3 };
         let certificate = v1::ShardCertificate { fence: Some(fence), ..Default::default() };
-        let issued = StoredShard { secret: "ab".to_owned(), certificate: Some(certificate) };
+        let issued =
+            StoredShard { secret: "ab".to_owned(), certificate: Some(certificate), asked_at_ms: None };
         let wanted = [0x0A, 2, b'a', b'b', 0x12, 8, 0x32, 6, 8, 1, 0x10, 2, 0x18, 3];
         assert_eq!(issued.encode_to_vec(), wanted);
 
-        let suffix = StoredCloseSuffix { certificate: issued.certificate };
+        let asked = StoredShard { asked_at_ms: Some(5), ..StoredShard::default() };
+        assert_eq!(asked.encode_to_vec(), [0x18, 5]);
+
+        let suffix = StoredCloseSuffix { certificate: issued.certificate, asked_at_ms: None };
         assert_eq!(suffix.encode_to_vec(), [0xA2, 6, 8, 0x32, 6, 8, 1, 0x10, 2, 0x18, 3]);
+        let suffix = StoredCloseSuffix { certificate: None, asked_at_ms: Some(5) };
+        assert_eq!(suffix.encode_to_vec(), [0xA8, 6, 5]);
 
         let request = Some(v1::CloseShardRequest::default());
         let close = StoredConfirmedClose { request, cluster_id: Some("c".to_owned()), confirmed_at_ms: 5 };

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{try_join, try_join_all};
 use holdfast_proto::certificate::Certificate;
 use holdfast_proto::convert::commands::encode_other_names;
 use holdfast_proto::ledger::OtherNames;
@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::share::SharingState;
 use super::{Shards, make_shard_plan};
+use crate::admission::engine::journal::JournalError;
 use crate::admission::engine::limits::{SHARD_TICK_MAX, SHARD_YIELD_PAUSE};
 use crate::admission::engine::policy::Policy;
 use crate::core::keeper::{Ask, AskAnswer};
@@ -92,6 +93,10 @@ impl Shards {
     }
 
     async fn run_round(&self, registration: &mut Registration) {
+        // A request of an earlier start may still be on its way. After the registration, the ledger refuses it.
+        if self.must_fence_earlier_start() {
+            self.register(registration).await;
+        }
         // Shards of earlier starts are closed first, since they take capacity from new ones.
         self.send_closes().await;
         self.check_confirmed_closes().await;
@@ -155,6 +160,11 @@ impl Shards {
         }
     }
 
+    fn must_fence_earlier_start(&self) -> bool {
+        let state = self.lock_state();
+        state.wallet.is_none() && state.unconfirmed.values().any(|closed| closed.asked_at_ms.is_some())
+    }
+
     pub(super) fn count_usable(&self) {
         let usable = self.with_wallet(|wallet, now_ms| {
             wallet.shards(now_ms).filter(|shard| shard.state == ShardState::Usable).count()
@@ -215,7 +225,7 @@ impl Shards {
         new_ids: &[ShardId],
         policy: &Policy,
     ) {
-        if self.journal.write_new_shards(new_ids, &registration.secret).await.is_err() {
+        if self.write_requests(&shard_requests, new_ids, &registration.secret).await.is_err() {
             // The gateway is about to stop.
             return;
         }
@@ -280,6 +290,21 @@ impl Shards {
                 self.lock_state().keeper.ask_again(&shard_request.subject);
             }
         }
+    }
+
+    async fn write_requests(
+        &self,
+        shard_requests: &[Ask],
+        new_ids: &[ShardId],
+        secret: &str,
+    ) -> Result<(), JournalError> {
+        let ledger_ms = self.client.ledger_ms();
+        let renewals = shard_requests.iter().filter(|shard_request| !new_ids.contains(&shard_request.id));
+        let writes = renewals.map(|renewal| {
+            let certificate = self.lock_state().certificates.get(&renewal.id).cloned();
+            self.journal.write_renewal(renewal.id, secret, certificate, ledger_ms)
+        });
+        try_join(self.journal.write_new_shards(new_ids, secret), try_join_all(writes)).await.map(drop)
     }
 
     fn accept_certificate(

@@ -74,15 +74,21 @@ impl ShardEntries {
     /// `None` if the ledger has confirmed the close.
     fn into_closed_shard(self, id: ShardId) -> Result<Option<ClosedShard>, String> {
         let last_run = self.runs.last_key_value().map_or(0, |(number, _)| *number);
-        let (certificate, request) = match (self.close, self.issued) {
+        let (request, StoredCloseSuffix { certificate, asked_at_ms }) = match (self.close, self.issued) {
             // The report may have been sent already, and the ledger accepts no other one.
-            (Some((close, suffix)), _) => (suffix.certificate, close),
+            (Some(close), _) => close,
             (None, Some(issued)) => {
-                (issued.certificate.clone(), make_close_request(id, issued, self.runs.into_values())?)
+                let suffix = StoredCloseSuffix {
+                    certificate: issued.certificate.clone(),
+                    asked_at_ms: issued.asked_at_ms,
+                };
+                (make_close_request(id, issued, self.runs.into_values())?, suffix)
             }
             (None, None) => return Ok(None),
         };
-        Ok(Some(ClosedShard { request, certificate, last_run, is_written: false }))
+        // The id has the time of the first request.
+        let asked_at_ms = asked_at_ms.or((request.journal == Some(UNKNOWN_FENCE)).then(|| id.time_ms()));
+        Ok(Some(ClosedShard { request, certificate, asked_at_ms, last_run, is_written: false }))
     }
 }
 
