@@ -9,7 +9,9 @@ use serde_json::json;
 use super::{Provider, answered, ask, gateway, refusal};
 use crate::admission::entry_points::Outcome::{Invalid, Limited, Runs, Unavailable};
 use crate::admission::entry_points::{ENTRY_POINTS, EntryPoints};
-use crate::api::reservations::{new_id, reserve};
+use crate::admission::shards::{POOL, ROUTE, cut_off_soon};
+use crate::api::on_shards::warm;
+use crate::api::reservations::{new_id, reserve, with};
 use crate::client::{chat, read};
 use crate::cluster::{Cluster, eventually};
 use crate::world::{World, plan};
@@ -241,4 +243,67 @@ async fn a_new_price_or_limit_does_not_break_a_retry() {
     refusal(&send(&later, "answered", 101).await, 422, "idempotency_key_reused");
     answered(&send(&later, "failed", 100).await);
     assert_eq!((working.count(), world.used("acme", "money").await), (2, (3 + 5) * 1_100));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_limit_does_not_break_the_retry_of_a_program() {
+    let world = World::new(&plan("", ANY)).await;
+    let provider = Provider::answering(json!({})).await;
+    let start =
+        async |name: &str| gateway(&world, name, vec![provider.named("a", &[("smart", "big")])]).await;
+    let [plain, keyed, reported] = [(); 3].map(|()| new_id(&world));
+    // The ids of the receipts, or the statuses of the refusals.
+    let send_all = async |gateway: &crate::world::RunningGateway, model: &str, keyed_id| {
+        let body = json!({"route": "chat", "model": model, "amounts": {"requests": 1}, "start": {}});
+        let mut with_key = body.clone();
+        with_key["key"] = "once".into();
+        let report =
+            json!({"id": reported.to_string(), "route": "chat", "model": model, "used": {"requests": 1}});
+        let answers = [
+            reserve(gateway, "acme", plain, body).await,
+            reserve(gateway, "acme", keyed_id, with_key).await,
+            gateway.post("/v1/usage", &[("x-tenant", "acme")], &report).await,
+        ];
+        answers.map(|answer| match answer.status.as_u16() {
+            200 => Ok(answer.document()["id"].as_str().unwrap().to_owned()),
+            status => Err(status),
+        })
+    };
+    let receipts = [plain, keyed, reported].map(|id| Ok(id.to_string()));
+    assert_eq!(send_all(&start("a").await, "big", keyed).await, receipts);
+
+    // The limit changes the counted name.
+    let limits = format!("{ANY}{}", limit_on("of-alias", "smart", 1000));
+    world.ledger.publish_plan(&plan("", &limits), None, false, "test").await.unwrap();
+    let later = start("b").await;
+    assert_eq!(send_all(&later, "big", new_id(&world)).await, receipts);
+    assert_eq!(send_all(&later, "tiny", new_id(&world)).await, [Err(409), Err(409), Err(409)]);
+    assert_eq!(world.line("acme", None, "any").await.remaining, Some(997));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_limit_does_not_break_a_retry_on_a_shard() {
+    let mut world = World::new(&plan(ROUTE, POOL)).await;
+    let gateway = world.gateway("a", |config| {
+        cut_off_soon(config);
+        config.upstream.aliases = [("smart".to_owned(), "big".to_owned())].into();
+    });
+    let gateway = gateway.await;
+    warm(&world, &gateway).await;
+    let id = new_id(&world);
+    // With a key, the reservation stays on its shard when the ledger is back.
+    let with_key =
+        json!({"route": "chat", "model": "big", "amounts": {"requests": 1}, "start": {}, "key": "once"});
+    world.cluster.stop(0);
+    let first = with(200, &reserve(&gateway, "acme", id, with_key.clone()).await);
+    world.cluster.start(0);
+
+    let limits = format!("{POOL}{}", limit_on("of-alias", "smart", 1000));
+    let published = async || world.ledger.publish_plan(&plan(ROUTE, &limits), None, false, "test").await.ok();
+    eventually("the ledger is back", published).await;
+    eventually("the gateway has the plan", async || {
+        gateway.get("/metrics", &[]).await.text.contains("holdfast_gateway_plan_generation 2").then_some(())
+    })
+    .await;
+    assert_eq!(with(200, &reserve(&gateway, "acme", id, with_key).await), first);
 }

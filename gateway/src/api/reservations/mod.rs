@@ -17,6 +17,7 @@ mod operations;
 mod owners;
 mod problem;
 mod receipt;
+mod repeats;
 mod reports;
 mod reserving;
 mod values;

@@ -16,6 +16,7 @@ use super::call::Call;
 use super::fields::read;
 use super::problem::{self, from_call_error};
 use super::receipt::Answered;
+use super::repeats::list_renamed;
 use crate::answer::{ErrorAnswer, check_model};
 
 /// Books a report, also if the caller hangs up. Repeating it books nothing twice.
@@ -45,10 +46,33 @@ pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
     booked.await.unwrap_or_else(|error| Err(problem::unknown_outcome(&error.to_string())))
 }
 
-async fn book(call: &Call, usage: UsageReport) -> Result<Response, ErrorAnswer> {
-    let booked = match call.ask(call.api.reports.book(&call.client(), &usage)).await {
+fn is_conflict(error: &CallError) -> bool {
+    error.reason() == Some(ErrorReason::Conflict)
+}
+
+/// Sends a report. While its id or key is in use, repeats it under the next name of its model. Leaves the last attempt in `usage`.
+async fn send(call: &Call, usage: &mut UsageReport) -> Result<Booking, CallError> {
+    let client = call.client();
+    let mut booked = call.ask(call.api.reports.book(&client, usage)).await;
+    if !booked.as_ref().is_err_and(is_conflict) {
+        return booked;
+    }
+    let first = NamedRequest { plain: usage.report.request.clone(), other_names: usage.other_names.clone() };
+    for renamed in list_renamed(&first) {
+        usage.report.request = renamed.plain;
+        usage.other_names = renamed.other_names;
+        booked = call.ask(call.api.reports.book(&client, usage)).await;
+        if !booked.as_ref().is_err_and(is_conflict) {
+            break;
+        }
+    }
+    booked
+}
+
+async fn book(call: &Call, mut usage: UsageReport) -> Result<Response, ErrorAnswer> {
+    let booked = match send(call, &mut usage).await {
         Ok(booked) => booked,
-        Err(error) if error.reason() == Some(ErrorReason::Conflict) => return Err(problem::id_in_use()),
+        Err(error) if is_conflict(&error) => return Err(problem::id_in_use()),
         Err(error) => {
             if matches!(error, CallError::Unknown(_)) {
                 // The outcome is unknown, and the caller might never repeat the report, so the gateway repeats it.

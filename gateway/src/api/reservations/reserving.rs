@@ -8,7 +8,7 @@ use axum::response::Response;
 use holdfast_client::admission::engine::link::outage::Outage;
 use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::admission::engine::{
-    AdmitOptions, Backing, CallerReserve, OutageFallback, Owner, Refusal,
+    AdmitOptions, Backing, CallerReserve, Grant, OutageFallback, Owner, Refusal,
 };
 use holdfast_client::{Done, Failure, SentLabels};
 use holdfast_proto::json::{self, object};
@@ -23,6 +23,7 @@ use super::fields::read;
 use super::ladder;
 use super::on_shard::ReserveRequest;
 use super::problem::{from_call_error, from_failure, from_model_error, from_outage, id_in_use, invalid};
+use super::repeats::list_renamed;
 use super::values::{Amounts, Name, Stated};
 use crate::answer::{ErrorAnswer, check_model, refuse_key_as_model, wait_ms};
 use crate::api::labels;
@@ -78,7 +79,13 @@ pub(super) async fn reserve(PathId(id): PathId, call: Call) -> Result<Response, 
         },
         ..AdmitOptions::default()
     };
-    let admitted = call.api.admission.admit(&reserve_request.request, &reserve_request.labels, options).await;
+    let admitted =
+        match call.api.admission.admit(&reserve_request.request, &reserve_request.labels, options).await {
+            Err(conflict @ Refusal::Repeated(_)) => {
+                Box::pin(call.repeat_renamed(&reserve_request, &caller)).await.unwrap_or(Err(conflict))
+            }
+            admitted => admitted,
+        };
     let mut decided = match admitted.map(|grant| grant.backing) {
         Ok(Backing::CallerOwned(decided)) => *decided,
         Ok(Backing::Shard(run, outage)) => {
@@ -166,6 +173,26 @@ impl Call {
             _ => stated,
         };
         Ok(labels::combine_for_caller(&self.caller, stated, policy.as_deref()))
+    }
+
+    /// Repeats a reserve whose id or key is in use, under the other names of its model. `None` if another request uses it.
+    async fn repeat_renamed(
+        &self,
+        reserve: &ReserveRequest,
+        caller: &CallerReserve<'_>,
+    ) -> Option<Result<Grant, Refusal>> {
+        for renamed in list_renamed(&reserve.request) {
+            let options = AdmitOptions {
+                owner: Owner::Caller(caller),
+                without_ledger: OutageFallback::Never,
+                ..AdmitOptions::default()
+            };
+            match self.api.admission.admit(&renamed, &reserve.labels, options).await {
+                Err(Refusal::Repeated(_)) => {}
+                admitted => return Some(admitted),
+            }
+        }
+        None
     }
 
     /// The answer to a request that a limit or a freeze has refused.

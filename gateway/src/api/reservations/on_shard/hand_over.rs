@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::Entry;
 use super::reservation::ShardReservation;
 use crate::api::JsonApi;
+use crate::api::reservations::repeats::has_digest;
 use crate::limits::{HAND_OVER_DEADLINE, HAND_OVER_PAUSE, RECONCILE_AT_ONCE_MAX};
 
 /// Runs until `stop` is cancelled. Also ends reservations whose time is over.
@@ -118,7 +119,8 @@ async fn close_in_ledger(client: &Client, reservation: &ShardReservation) -> Res
     };
     // The id may be in use for another request, which must not change.
     if in_ledger.as_ref().is_some_and(|in_ledger| {
-        in_ledger.request_digest != reservation.digest() || !in_ledger.state.is_open()
+        !has_digest(reservation.request(), reservation.labels(), in_ledger.request_digest)
+            || !in_ledger.state.is_open()
     }) {
         return Ok(());
     }

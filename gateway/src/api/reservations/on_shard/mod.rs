@@ -25,6 +25,7 @@ pub(crate) use self::hand_over::hand_over;
 use self::reservation::ShardReservation;
 use super::call::Call;
 use super::problem::{from_call_error, id_in_use};
+use super::repeats::has_digest;
 use crate::answer::ErrorAnswer;
 use crate::limits::ON_SHARDS_MAX;
 
@@ -183,7 +184,7 @@ impl Call {
         mut reservation: OwnedMutexGuard<ShardReservation>,
         reserve: &ReserveRequest,
     ) -> Result<Response, ErrorAnswer> {
-        if reservation.digest() != reserve.labels.named.digest_with(reserve.request.digest()) {
+        if !has_digest(&reserve.request, &reserve.labels, reservation.digest()) {
             return Err(id_in_use());
         }
         // If the ids differ, the reservation was found by its key. It belongs to an earlier request, so this request
