@@ -155,6 +155,20 @@ async fn a_shard_whose_certificate_never_arrived_comes_back_unused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_short_start_registers_before_it_closes_a_shard_without_certificate() {
+    let (world, relay) = Relay::world(&plan(ROUTE, POOL)).await;
+    let shard = kill_before_certificate(&world, &relay, start_behind(&world, &relay).await).await;
+    let killed = boot_epoch(&world).await;
+    // This start ends before its first round.
+    let config = world.config("a", |_| {});
+    let gateway =
+        eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
+    gateway.stop().await;
+    assert_eq!(entry(&world, &shard.id).await.state, v1::ShardState::Closed as i32);
+    assert!(boot_epoch(&world).await > killed, "a late request of the killed start must be refused");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_shard_whose_renewal_got_no_answer_comes_back() {
     let (world, relay) = Relay::world(&plan(ROUTE, POOL)).await;
     let gateway = start_behind(&world, &relay).await;

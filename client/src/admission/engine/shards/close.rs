@@ -31,6 +31,14 @@ pub(super) struct ClosedShard {
     pub(super) is_written: bool,
 }
 
+impl ShardsState {
+    /// A request of an earlier start for the shard may still be on its way, and must not follow the close. Once this process is
+    /// registered, the ledger refuses that request.
+    pub(super) fn must_register_before(&self, closed: &ClosedShard) -> bool {
+        closed.asked_at_ms.is_some() && self.wallet.is_none()
+    }
+}
+
 impl Shards {
     /// Closes the shards that have no open runs, and queues the reports about them.
     pub(super) fn close_idle(&self, secret: &str, now_ms: u64) {
@@ -88,7 +96,10 @@ impl Shards {
         self.write_closes().await;
         let written: Vec<(ShardId, ClosedShard)> = {
             let state = self.lock_state();
-            let written = state.unconfirmed.iter().filter(|(_, ended)| ended.is_written);
+            let written = state
+                .unconfirmed
+                .iter()
+                .filter(|(_, ended)| ended.is_written && !state.must_register_before(ended));
             written.map(|(id, ended)| (*id, ended.clone())).collect()
         };
         if !written.is_empty() {

@@ -2,7 +2,7 @@
 //! used. node/FORMATS.md describes the entries. They are written in this order:
 //!
 //! 1. A new shard is written, with the secret of this start, before the ledger is asked for it.
-//! 2. Its certificate is added before the shard admits anything. Each further request for the shard is noted before it is sent.
+//! 2. Its certificate is added before the shard admits anything. Each renewal is noted before it is sent.
 //! 3. A run is written before it goes upstream, and its end soon afterwards. If the end is missing, its usage is unknown.
 //!    Its row for the usage record is written together with its end.
 //! 4. The report to the ledger is written before it is sent. Then the other entries of the shard are removed.
@@ -31,7 +31,7 @@ pub(super) struct StoredShard {
     /// The newest certificate. `None` until the ledger has answered.
     #[prost(message, optional, tag = "2")]
     pub(super) certificate: Option<v1::ShardCertificate>,
-    /// The ledger's time of the last further request for the shard, until a certificate answers it.
+    /// The ledger's time at which the gateway last asked for a renewal, until a certificate answers it.
     #[prost(uint64, optional, tag = "3")]
     pub(super) asked_at_ms: Option<u64>,
 }
@@ -93,7 +93,7 @@ impl ShardJournal {
         Ok(())
     }
 
-    /// Notes a further request for a shard, so that the next start can explain a certificate that it lacks.
+    /// Notes the request for a renewal, so that the next start can explain a certificate that it lacks.
     pub(super) async fn write_renewal(
         &self,
         id: ShardId,

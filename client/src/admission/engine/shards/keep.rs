@@ -82,6 +82,9 @@ impl Shards {
             }
         }
         self.drop_claims(&mut registration.sharing);
+        if self.breaker.is_reachable() {
+            self.fence_earlier_start(&mut registration).await;
+        }
         self.give_back(&registration.secret).await;
     }
 
@@ -93,10 +96,7 @@ impl Shards {
     }
 
     async fn run_round(&self, registration: &mut Registration) {
-        // A request of an earlier start may still be on its way. After the registration, the ledger refuses it.
-        if self.must_fence_earlier_start() {
-            self.register(registration).await;
-        }
+        self.fence_earlier_start(registration).await;
         // Shards of earlier starts are closed first, since they take capacity from new ones.
         self.send_closes().await;
         self.check_confirmed_closes().await;
@@ -160,9 +160,15 @@ impl Shards {
         }
     }
 
-    fn must_fence_earlier_start(&self) -> bool {
-        let state = self.lock_state();
-        state.wallet.is_none() && state.unconfirmed.values().any(|closed| closed.asked_at_ms.is_some())
+    /// Registers this process if a close waits for that.
+    async fn fence_earlier_start(&self, registration: &mut Registration) {
+        let is_needed = {
+            let state = self.lock_state();
+            state.unconfirmed.values().any(|closed| state.must_register_before(closed))
+        };
+        if is_needed {
+            self.register(registration).await;
+        }
     }
 
     pub(super) fn count_usable(&self) {
