@@ -235,6 +235,9 @@ pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Background responses that the gateway follows at the same time. Each has a task, and takes some kilobytes.
 pub const RESPONSES_MAX: u64 = 100_000;
 
+/// Earlier plans that the gateway keeps to price resumed batches and responses.
+pub(crate) const EARLIER_PLANS_CACHED_MAX: usize = 4;
+
 /// The maximum number of concurrent polls to one upstream.
 pub const RESPONSE_QUESTIONS_MAX: usize = 32;
 

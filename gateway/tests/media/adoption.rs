@@ -163,19 +163,25 @@ async fn a_gateway_whose_only_upstream_stores_no_responses_resumes_its_batches()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resumed_work_pays_the_price_of_the_date_that_has_answered() {
-    let prices = "    gpt-5: { input: 20 EUR, output: 80 EUR }\n    gpt-5-2025-08-07: { input: 5 EUR, output: 20 EUR }\n";
-    let mut world = World::new(&plan("", &format!("{LIMITS}{prices}"))).await;
+    let plan_with = |dated: &str| {
+        let prices =
+            format!("    gpt-5: {{ input: 20 EUR, output: 80 EUR }}\n    gpt-5-2025-08-07: {dated}\n");
+        plan("", &format!("{LIMITS}{prices}"))
+    };
+    let mut world = World::new(&plan_with("{ input: 5 EUR, output: 20 EUR }")).await;
     let gateway = world.gateway("a", never_asks).await;
     id_of(&create(&gateway, "acme", BATCHES, &[request("gpt-5", json!({}))]).await);
     let mut background = response("beta", json!({}));
     background["model"] = "gpt-5".into();
     id_of(&gateway.post(RESPONSES, &[("x-tenant", "beta")], &background).await);
     gateway.stop().await;
+    // The prices are those of the plan that has admitted the work.
+    let dearer = plan_with("{ input: 6 EUR, output: 30 EUR }");
+    world.ledger.publish_plan(&dearer, None, false, "test").await.unwrap();
 
-    // The next start gets time to read the results before it has a plan. The mock does not show when it has.
+    // The next start has no plan at first.
     world.cluster.stop(0);
     let _gateway = world.launch(world.config("a", asks)).await;
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     world.cluster.start(0);
     assert_eq!([world.used("acme", "money").await, world.used("beta", "money").await], [LARGE; 2]);
 }
@@ -200,11 +206,13 @@ async fn work_that_the_ledger_cannot_store_is_cancelled_and_its_id_is_not_told()
     for entry in stored {
         assert!(!String::from_utf8_lossy(&entry.value.unwrap().bytes).contains("hunter2"));
     }
-    assert_eq!((whole.status.as_u16(), streamed.is_whole), (503, false));
+    assert_eq!(whole.status, 503);
     assert!(!whole.text.contains("resp_") && !streamed.text.contains("resp_"));
     // The work is charged, so an SDK must not repeat it by itself.
     assert_eq!(whole.headers.get("x-should-retry").map(|advice| advice.as_bytes()), Some(&b"false"[..]));
-    assert!(whole.text.contains("is charged") && !whole.text.contains("not served"), "{}", whole.text);
+    for text in [&whole.text, &streamed.text] {
+        assert!(text.contains("is charged") && !text.contains("not served"), "{text}");
+    }
     world.cluster.start(0);
     for tenant in ["acme", "beta"] {
         assert!((1_000..1_100).contains(&world.used(tenant, "tokens").await), "{tenant}");

@@ -266,7 +266,11 @@ impl Relay<'_> {
         expected: ExpectedFormat,
         is_encoded: bool,
     ) -> ReplyTail {
-        let StreamResult { seen, mut rest, end, has_caller, last_event, .. } = passed;
+        let StreamResult { seen, mut rest, end, own_error, has_caller, last_event, .. } = passed;
+        if let Some(error) = own_error.filter(|_| has_caller && !is_encoded) {
+            let rest = error.event(self.api, self.parsed.form, &[]).into();
+            return ReplyTail::Cut { parts, rest, code: error.code(), has_content: false };
+        }
         // A comment, which readers of events skip. It has no empty line of its own: some SDKs would make an event of that.
         if let Some(cost) = self.tally.cost_text(ending)
             && !is_encoded

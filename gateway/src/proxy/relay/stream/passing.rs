@@ -9,6 +9,7 @@ use holdfast_https::{PooledBody, with_causes};
 use tokio::sync::mpsc;
 
 use super::coalesce::CoalescedBody;
+use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{DONE_TIMEOUT, USAGE_TIMEOUT};
 use crate::llm::{Events, ExpectedFormat, Seen, data_of, redacted_event};
@@ -37,6 +38,8 @@ pub(super) enum End {
 pub(super) struct StreamResult {
     pub(super) seen: Seen,
     pub(super) end: End,
+    /// Why the gateway itself has broken the stream off, if it has.
+    pub(super) own_error: Option<Box<ErrorAnswer>>,
     /// False if the caller has left, or has stopped reading.
     pub(super) has_caller: bool,
     /// The end of the stream, kept back until the request is settled.
@@ -68,6 +71,7 @@ impl Relay<'_> {
         let mut first_token = None;
         let mut caller_left_at = None;
         let mut has_answer = false;
+        let mut own_error = None;
         let end = loop {
             // Wait for the next bytes.
             let silence_timeout = if seen.progress.has_answer(expected) {
@@ -142,10 +146,11 @@ impl Relay<'_> {
                 && let Some(id) = seen.response.as_deref()
                 && !seen.is_over
                 && let Some(location) = WorkLocation::new(upstream, &self.head.uri, id)
-                && Box::pin(stored.share(&location, self.tally, true)).await.is_err()
+                && let Err(cause) = Box::pin(stored.share(&location, self.tally, true)).await
             {
                 // The caller must get no event with the id.
                 events = Events::default();
+                own_error = Some(Box::new(ErrorAnswer::unstored_work(&cause)));
                 break End::Broken;
             }
 
@@ -179,7 +184,15 @@ impl Relay<'_> {
         let may_pass_raw = expected == ExpectedFormat::Anything && end != End::Stopping;
         self.append_unfinished(unfinished, may_pass_raw, &mut seen, &mut rest, upstream);
         let rest = if caller_left_at.is_none() { self.reply.tag_ids(rest.freeze()) } else { Bytes::new() };
-        StreamResult { seen, end, has_caller: caller_left_at.is_none(), rest, last_event, first_token }
+        StreamResult {
+            seen,
+            end,
+            own_error,
+            has_caller: caller_left_at.is_none(),
+            rest,
+            last_event,
+            first_token,
+        }
     }
 
     /// `limit` is the name of the setting whose time has passed.

@@ -237,12 +237,12 @@ impl WorkTask {
     }
 }
 
-/// The record of some work has only the prices of the models that its request names. If another model has answered, the active
-/// plan has its price. A gateway that has just started waits for that plan.
+/// Gives resumed work its plan.
 async fn complete_prices(tally: &mut UsageTally, store: &Store) {
     if tally.prices.policy.is_none() {
-        let mut latest = store.services.admission.watch_policy();
-        tally.prices.policy = latest.wait_for(Option::is_some).await.ok().and_then(|policy| policy.clone());
+        let plans = &store.background.earlier_plans;
+        let generation = tally.trail.price_generation;
+        tally.prices.policy = Box::pin(plans.find_policy(&store.services.admission, generation)).await;
     }
 }
 

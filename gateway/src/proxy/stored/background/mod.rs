@@ -8,6 +8,7 @@
 
 mod adoption;
 mod beginning;
+mod earlier_plans;
 mod following;
 mod poll;
 mod price;
@@ -31,6 +32,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::earlier_plans::EarlierPlans;
 use self::poll::Hint;
 use self::record::Record;
 use super::Store;
@@ -50,6 +52,7 @@ pub(crate) struct Background {
     running: Mutex<BTreeMap<Key, WorkHandle>>,
     ceiling: Ceiling,
     downloads: Mutex<HashMap<TenantId, Weak<Semaphore>>>,
+    earlier_plans: EarlierPlans,
     last_number: AtomicU64,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -106,6 +109,7 @@ impl Background {
             running: Mutex::default(),
             ceiling: ceilings.add("background_responses", RESPONSES_MAX),
             downloads: Mutex::default(),
+            earlier_plans: EarlierPlans::new(),
             last_number: AtomicU64::new(0),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
