@@ -5,6 +5,7 @@
 mod limits {
     pub const BODY_FIELDS_MAX: usize = 64;
     pub const JSON_VALUES_MAX: usize = 1_000;
+    pub const LIKELY_FILE_TOKENS_MAX: u64 = 4_096;
 }
 
 #[path = "../gateway/src/llm"]

@@ -44,6 +44,24 @@ jobs:
       - run: rustup default 1.95
       - run: scripts/mutants --gateway
 
+  fuzzers:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup default 1.95
+      - run: cargo install --locked cargo-fuzz@0.13.2
+      - run: |
+          targets=$(cargo fuzz list)
+          for target in $targets; do
+            cargo fuzz run --sanitizer none --debug-assertions "$target" -- -max_total_time=60
+          done
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: failed-fuzzers-${{ github.run_attempt }}
+          path: fuzz/artifacts
+
   instructions:
     runs-on: ubuntu-latest
     timeout-minutes: 150
