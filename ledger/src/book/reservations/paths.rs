@@ -253,6 +253,10 @@ struct CacheEntry {
 /// The number of entries in which a path with a given hash can be stored.
 const WAYS: usize = 4;
 
+/// The cache grows only while it has at most this many entries for each path. In an emptier cache, paths rarely meet, but sooner
+/// or later they do. If that were a reason to grow, a few users who come and go would make the cache as large as it can be.
+const ENTRIES_PER_PATH_MAX: usize = 8;
+
 /// A cache of paths. A new path replaces the least recently used path among its possible entries. So the cache is never
 /// cleared as a whole.
 #[derive(Debug, Default)]
@@ -261,6 +265,8 @@ pub(crate) struct Paths {
     edition: u64,
     /// The length is a power of two.
     entries: Vec<CacheEntry>,
+    /// The number of entries that have a path.
+    path_count: usize,
     /// The last entry that `drop_unused` has checked, and the time of that check, ms.
     swept: usize,
     swept_ms: u64,
@@ -279,9 +285,8 @@ impl Paths {
         self.swept_ms = now_ms;
         for _ in 0..due.min(PATHS_SWEPT_MAX) {
             self.swept = self.swept.plus(1).modulo(self.entries.len());
-            let entry = &mut self.entries[self.swept];
-            if entry.used_ms.saturating_add(PATHS_AGE_MS_MAX) <= now_ms {
-                entry.path = None;
+            if self.entries[self.swept].used_ms.saturating_add(PATHS_AGE_MS_MAX) <= now_ms {
+                self.take_path(self.swept);
             }
         }
     }
@@ -307,9 +312,8 @@ impl Paths {
                 && entry.path.as_ref().is_some_and(|path| path.is_for(request, other_names, sent))
         });
         if let Some(at) = known {
-            let entry = &mut self.entries[at];
-            entry.used_ms = self.now_ms;
-            if let Some(path) = entry.path.take().filter(|path| path.edition == self.edition) {
+            self.entries[at].used_ms = self.now_ms;
+            if let Some(path) = self.take_path(at).filter(|path| path.edition == self.edition) {
                 return Ok((at, path));
             }
         }
@@ -339,6 +343,14 @@ impl Paths {
 
     pub(crate) fn give_back(&mut self, at: usize, path: Box<Path>) {
         self.entries[at].path = Some(path);
+        self.path_count.increase(1);
+    }
+
+    #[inline]
+    fn take_path(&mut self, at: usize) -> Option<Box<Path>> {
+        let path = self.entries[at].path.take()?;
+        self.path_count.decrease(1);
+        Some(path)
     }
 
     /// The entries that a path with this hash can be in.
@@ -348,19 +360,25 @@ impl Paths {
         first..first.plus(WAYS.min(self.entries.len()))
     }
 
-    /// Finds an entry for a new path. If all its possible entries are taken, the cache doubles, up to `PATHS_MAX`.
+    /// Finds an empty entry for a new path. If all its possible entries are taken, the cache doubles or drops a path.
     fn make_room(&mut self, hash: u64) -> usize {
         loop {
             let vacant = self.candidate_entries(hash).find(|at| self.entries[*at].path.is_none());
             if let Some(at) = vacant {
                 return at;
             }
-            if self.entries.len() >= PATHS_MAX {
-                let oldest = self.candidate_entries(hash).min_by_key(|at| self.entries[*at].used_ms);
-                return oldest.unwrap_or(0);
+            if !self.may_grow() {
+                let oldest =
+                    self.candidate_entries(hash).min_by_key(|at| self.entries[*at].used_ms).unwrap_or(0);
+                self.take_path(oldest);
+                return oldest;
             }
             self.double();
         }
+    }
+
+    fn may_grow(&self) -> bool {
+        self.entries.len() < PATHS_MAX && self.entries.len() <= self.path_count.times(ENTRIES_PER_PATH_MAX)
     }
 
     fn double(&mut self) {
@@ -389,5 +407,69 @@ pub(crate) fn hash_request(request: &Request, other_names: &OtherNames, sent: &S
         hash
     } else {
         hash_more(hash_more(hash, sent.named.as_text()), sent.of_credential.as_text())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::book::Book;
+    use crate::command::{Command, EntryHeader, PublishPlan};
+    use crate::plan::Plan;
+
+    const PLAN: &str = "
+schema: admissionBudget.v1
+routes: [{ name: chat }]
+limits:
+  total: { scope: user, unit: tokens, period: { limit: 10, every: 1h } }
+";
+
+    /// The cache after `user_count` users have sent one request each, one every `interval_ms`.
+    fn serve_users(user_count: u64, interval_ms: u64) -> Paths {
+        let publish = Command::PublishPlan(PublishPlan {
+            expected_generation: None,
+            force: false,
+            document: PLAN.into(),
+            plan: Arc::new(Plan::parse(PLAN).unwrap()),
+            actor: "test".parse().unwrap(),
+        });
+        let header =
+            EntryHeader { index: 1, term: 1, stamp_ms: 1, epoch_bounds: Vec::new(), rules_version: None };
+        let mut book = Book::new();
+        book.apply_entry(&header, &[publish]);
+
+        let mut paths = Paths::default();
+        for number in 0..user_count {
+            let request = Request {
+                tenant: "acme".parse().unwrap(),
+                user: Some(format!("user-{number}").parse().unwrap()),
+                route: "chat".parse().unwrap(),
+                model: None,
+                region: None,
+                amounts: Amounts::NONE,
+                minimum: Amounts::NONE,
+                hold_ttl_ms: None,
+            };
+            paths.drop_unused(number.times(interval_ms));
+            let (at, path) =
+                paths.lend(&book.generations, &request, OtherNames::none(), &SentLabels::NONE).unwrap();
+            paths.give_back(at, path);
+        }
+        assert_eq!(paths.path_count, paths.entries.iter().filter(|entry| entry.path.is_some()).count());
+        paths
+    }
+
+    #[test]
+    fn the_cache_does_not_grow_while_users_come_and_go() {
+        // A path stays for twice the age at most, so the cache never has more than 200.
+        let paths = serve_users(100_000, PATHS_AGE_MS_MAX / 100);
+        assert!(paths.entries.len() <= 200 * 2 * ENTRIES_PER_PATH_MAX, "{} entries", paths.entries.len());
+    }
+
+    #[test]
+    fn the_cache_keeps_nearly_all_paths_of_users_who_stay() {
+        let paths = serve_users(5_000, 0);
+        assert!(paths.path_count >= 4_950, "{} paths", paths.path_count);
     }
 }
