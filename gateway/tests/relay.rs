@@ -81,10 +81,14 @@ impl Relay {
         self.delay.send_replace(None);
     }
 
+    /// Whether a gateway has sent this text.
+    pub fn has_seen(&self, text: &str) -> bool {
+        String::from_utf8_lossy(&self.requests.lock()).contains(text)
+    }
+
     /// Waits until a gateway has sent this text.
     pub async fn wait_for(&self, text: &str) {
-        let has_it = || String::from_utf8_lossy(&self.requests.lock()).contains(text);
-        eventually("the relay has the request", async || has_it().then_some(())).await;
+        eventually("the relay has the request", async || self.has_seen(text).then_some(())).await;
     }
 
     async fn serve(self: Arc<Self>, listener: TcpListener, node: String) {
@@ -109,7 +113,7 @@ impl Relay {
                     waiting.extend(bytes);
                     if way == Way::Requests {
                         self.requests.lock().extend(bytes);
-                        let is_sent = |(text, _): &mut (&str, Way)| String::from_utf8_lossy(&self.requests.lock()).contains(*text);
+                        let is_sent = |(text, _): &mut (&str, Way)| self.has_seen(text);
                         self.trigger.lock().take_if(is_sent).inspect(|(_, way)| self.delay(*way));
                     }
                 }

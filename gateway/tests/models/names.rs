@@ -14,6 +14,7 @@ use crate::api::on_shards::warm;
 use crate::api::reservations::{new_id, reserve, with};
 use crate::client::{chat, read};
 use crate::cluster::{Cluster, eventually};
+use crate::relay::{Relay, Way};
 use crate::world::{World, plan};
 
 /// The regional name has its own price, so it is its own listed name.
@@ -279,6 +280,35 @@ async fn a_new_limit_does_not_break_the_retry_of_a_program() {
     assert_eq!(send_all(&later, "big", new_id(&world)).await, receipts);
     assert_eq!(send_all(&later, "tiny", new_id(&world)).await, [Err(409), Err(409), Err(409)]);
     assert_eq!(world.line("acme", None, "any").await.remaining, Some(997));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_report_whose_id_is_in_use_is_not_queued_under_another_name() {
+    let (world, relay) =
+        Relay::world(&plan("", &format!("{ANY}{}", limit_on("of-alias", "smart", 1000)))).await;
+    let config = world.config("a", |config| {
+        config.endpoints = vec![relay.address.clone()];
+        config.ledger.deadline_ms = 1_000;
+        config.upstream.aliases = [("smart".to_owned(), "big".to_owned())].into();
+    });
+    let id = new_id(&world).to_string();
+    let report = async |gateway: &crate::world::RunningGateway, model: &str| {
+        let body = json!({"id": id, "route": "chat", "model": model, "used": {"requests": 1}});
+        gateway.post("/v1/usage", &[("x-tenant", "acme")], &body).await.status
+    };
+    let gateway = world.serve(config.clone(), None).await.unwrap();
+    assert_eq!(report(&gateway, "tiny").await, 200);
+
+    // The first attempt is counted as `smart`. Only the second has `big` in the field `model`, which has the number 4.
+    relay.delay_after("\x22\x03big", Way::Answers);
+    assert_eq!(report(&gateway, "big").await, 504);
+    gateway.stop().await;
+
+    // A queued report would be sent again, get a conflict, and count as lost.
+    relay.resume();
+    relay.forget_requests();
+    world.serve(config, None).await.unwrap().stop().await;
+    assert!(!relay.has_seen(&id));
 }
 
 #[tokio::test(flavor = "multi_thread")]

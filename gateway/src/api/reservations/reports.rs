@@ -50,29 +50,29 @@ fn is_conflict(error: &CallError) -> bool {
     error.reason() == Some(ErrorReason::Conflict)
 }
 
-/// Sends a report. While its id or key is in use, repeats it under the next name of its model. Leaves the last attempt in `usage`.
-async fn send(call: &Call, usage: &mut UsageReport) -> Result<Booking, CallError> {
+/// Repeats a report whose id or key is in use, under the other names of its model.
+///
+/// These attempts only look for an earlier one. Either the report is booked already or it is a conflict, so an attempt without an
+/// answer is not queued.
+async fn repeat_renamed(call: &Call, usage: &UsageReport) -> Result<Booking, ErrorAnswer> {
     let client = call.client();
-    let mut booked = call.ask(call.api.reports.book(&client, usage)).await;
-    if !booked.as_ref().is_err_and(is_conflict) {
-        return booked;
-    }
     let first = NamedRequest { plain: usage.report.request.clone(), other_names: usage.other_names.clone() };
+    let mut attempt = usage.clone();
     for renamed in list_renamed(&first) {
-        usage.report.request = renamed.plain;
-        usage.other_names = renamed.other_names;
-        booked = call.ask(call.api.reports.book(&client, usage)).await;
-        if !booked.as_ref().is_err_and(is_conflict) {
-            break;
+        attempt.report.request = renamed.plain;
+        attempt.other_names = renamed.other_names;
+        match call.ask(call.api.reports.book(&client, &attempt)).await {
+            Err(error) if is_conflict(&error) => {}
+            booked => return booked.map_err(from_call_error),
         }
     }
-    booked
+    Err(problem::id_in_use())
 }
 
-async fn book(call: &Call, mut usage: UsageReport) -> Result<Response, ErrorAnswer> {
-    let booked = match send(call, &mut usage).await {
+async fn book(call: &Call, usage: UsageReport) -> Result<Response, ErrorAnswer> {
+    let booked = match call.ask(call.api.reports.book(&call.client(), &usage)).await {
         Ok(booked) => booked,
-        Err(error) if is_conflict(&error) => return Err(problem::id_in_use()),
+        Err(error) if is_conflict(&error) => repeat_renamed(call, &usage).await?,
         Err(error) => {
             if matches!(error, CallError::Unknown(_)) {
                 // The outcome is unknown, and the caller might never repeat the report, so the gateway repeats it.
