@@ -342,13 +342,17 @@ async fn read_rules_version(client: &Client) -> Result<u32, String> {
     }
 }
 
-/// Reads a plan. Fails if it needs a later rules version than `supports`.
-async fn parse(document: String, supports: u32) -> Result<ParsedPlan, String> {
-    // A large plan takes too long for a thread that serves requests.
-    let parsed = tokio::task::spawn_blocking(move || ParsedPlan::parse(&document))
+/// Parses a published plan on a blocking thread. A large plan takes too long for a thread that serves requests.
+pub async fn parse_plan(document: String) -> Result<ParsedPlan, String> {
+    tokio::task::spawn_blocking(move || ParsedPlan::parse(&document))
         .await
         .map_err(|error| error.to_string())?
-        .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
+        .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+}
+
+/// Reads a plan. Fails if it needs a later rules version than `supports`.
+async fn parse(document: String, supports: u32) -> Result<ParsedPlan, String> {
+    let parsed = parse_plan(document).await?;
     match &parsed.plan().needs.0 {
         Some(need) if need.rules_version > supports => Err(need.to_string()),
         _ => Ok(parsed),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::Admission;
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{Policy, parse_plan};
 use holdfast_proto::ledger::plan::ParsedPlan;
 use quick_cache::sync::Cache;
 
@@ -29,7 +29,7 @@ impl EarlierPlans {
         match self.0.get_or_insert_async(&generation, read_plan(admission, generation)).await {
             Ok(plan) => Some(Arc::new(active.with_parsed_plan(generation, &plan))),
             Err(error) => {
-                tracing::debug!(
+                tracing::warn!(
                     generation,
                     error,
                     "the plan of resumed work cannot be read; the active plan prices it"
@@ -42,7 +42,5 @@ impl EarlierPlans {
 
 async fn read_plan(admission: &Admission, generation: u64) -> Result<Arc<ParsedPlan>, String> {
     let published = admission.client().plan(Some(generation)).await.map_err(|error| error.to_string())?;
-    let parsing = tokio::task::spawn_blocking(move || ParsedPlan::parse(&published.document));
-    let parsed = parsing.await.map_err(|error| error.to_string())?;
-    parsed.map(Arc::new).map_err(|_| "this gateway cannot parse it".to_owned())
+    parse_plan(published.document).await.map(Arc::new)
 }
