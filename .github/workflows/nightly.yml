@@ -63,6 +63,10 @@ jobs:
           path: fuzz/artifacts
 
   instructions:
+    strategy:
+      fail-fast: false
+      matrix:
+        program: [release, packaged]
     runs-on: ubuntu-latest
     timeout-minutes: 150
     # The stored counts depend on the compiler and on the C library.
@@ -73,7 +77,11 @@ jobs:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install --yes --no-install-recommends python3 valgrind
-      - run: scripts/instructions/count --check --rounds 3
+      - if: matrix.program == 'release'
+        run: scripts/instructions/count --check --rounds 3
+      # Other compiler settings build this program, and they decide whether its loops are vectorised.
+      - if: matrix.program == 'packaged'
+        run: scripts/instructions/count --check --rounds 3 --packaged
 
   platforms:
     strategy:
