@@ -103,17 +103,19 @@ async fn events_are_told_in_order_from_any_number_and_as_they_happen() {
 async fn events_of_a_roll_out_and_its_roll_back() {
     let cluster = Cluster::found(1, |_| {});
     let channel = cluster.channel(cluster.leader().await);
+    // With a monthly limit, the text of an alert would have a forecast on some days.
+    let plan = SMALL.replace("every: month", "every: lifetime");
     publish(
         channel.clone(),
-        &SMALL.replace("{ name: chat.generate }", "{ name: chat.generate, rollout: shadow }"),
+        &plan.replace("{ name: chat.generate }", "{ name: chat.generate, rollout: shadow }"),
     )
     .await;
     use_up(&channel, 850).await;
-    publish(channel.clone(), SMALL).await;
+    publish(channel.clone(), &plan).await;
     use_up(&channel, 850).await;
     Ledger::new(channel.clone()).reserve(reserve(&id(), "acme", 10)).await.unwrap();
     let request = v1::PublishRequest {
-        document: SMALL.replace("scope: tenant,", "scope: tenant+user,"),
+        document: plan.replace("scope: tenant,", "scope: tenant+user,"),
         expected_generation: None,
         actor: "test".into(),
         force: true,
