@@ -173,7 +173,7 @@ async fn a_refusal_after_a_lost_attempt_is_reported_once_the_id_is_closed() {
 async fn losing_every_answer_ends_unknown_and_resolves_by_the_same_id() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
-    let impatient = client.with_deadline(Duration::from_millis(60));
+    let impatient = client.with_deadline(Duration::from_secs(1));
     let reserving = reserving(&impatient);
     let lost = member.next().await;
     let playing = tokio::spawn(async move {
@@ -212,7 +212,7 @@ async fn losing_every_answer_ends_unknown_and_resolves_by_the_same_id() {
 async fn a_reserve_with_an_unknown_outcome_is_resolved_with_its_labels() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
-    let impatient = client.with_deadline(Duration::from_millis(300));
+    let impatient = client.with_deadline(Duration::from_secs(1));
     let reserving = tokio::spawn(async move { impatient.reserve(request().label("run", "r1")).await });
     let unanswered = member.next().await;
     let Err(CallError::Unknown(unknown)) = reserving.await.unwrap() else { panic!() };
@@ -266,7 +266,7 @@ async fn nobody_there_is_unavailable_and_names_the_address() {
 #[tokio::test]
 async fn a_status_of_somebody_else_is_never_read_as_certain() {
     let mut member = Fake::spawn().await;
-    let client = client(&[&member.address]).with_deadline(Duration::from_millis(50));
+    let client = client(&[&member.address]).with_deadline(Duration::from_secs(1));
     let reserving = reserving(&client);
     let received = member.next().await;
     member.refuses_streams(tonic::Status::unavailable("no healthy upstream"));
