@@ -3,8 +3,8 @@
 use std::fmt;
 
 use holdfast_client::admission::engine::tools::misplaced_keys::redact_model;
-use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -93,7 +93,7 @@ pub(crate) fn read_named_answer(form: Form, body: &[u8]) -> (Answer, AnswerNames
 }
 
 /// The id, the model and the charges that an answer reports. A text is empty if the answer does not have it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AnswerNames {
     /// The provider's id of the answer.
     pub(crate) id: String,

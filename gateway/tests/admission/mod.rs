@@ -10,7 +10,7 @@ mod outages;
 mod reachability;
 mod refusals;
 mod restarts;
-mod restores;
+pub mod restores;
 pub mod shards;
 mod sharing;
 mod table;

@@ -34,7 +34,7 @@ async fn start_with_shard(world: &World, name: &str) -> RunningGateway {
 }
 
 /// Stops the node, and makes a backup from its files.
-fn save(world: &mut World) -> PathBuf {
+pub fn save(world: &mut World) -> PathBuf {
     world.cluster.stop(0);
     let data_dir = &world.cluster.configs[0].data_dir;
     let file = data_dir.with_extension("backup");
@@ -46,7 +46,7 @@ fn save(world: &mut World) -> PathBuf {
 }
 
 /// Starts a new cluster at the address of the stopped one.
-async fn restore(world: &mut World, file: PathBuf) {
+pub async fn restore(world: &mut World, file: PathBuf) {
     let config = &mut world.cluster.configs[0];
     config.cluster_id = "restored".into();
     config.data_dir.set_extension("restored");

@@ -162,31 +162,6 @@ async fn a_gateway_whose_only_upstream_stores_no_responses_resumes_its_batches()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn resumed_work_pays_the_price_of_the_date_that_has_answered() {
-    let plan_with = |dated: &str| {
-        let prices =
-            format!("    gpt-5: {{ input: 20 EUR, output: 80 EUR }}\n    gpt-5-2025-08-07: {dated}\n");
-        plan("", &format!("{LIMITS}{prices}"))
-    };
-    let mut world = World::new(&plan_with("{ input: 5 EUR, output: 20 EUR }")).await;
-    let gateway = world.gateway("a", never_asks).await;
-    id_of(&create(&gateway, "acme", BATCHES, &[request("gpt-5", json!({}))]).await);
-    let mut background = response("beta", json!({}));
-    background["model"] = "gpt-5".into();
-    id_of(&gateway.post(RESPONSES, &[("x-tenant", "beta")], &background).await);
-    gateway.stop().await;
-    // The prices are those of the plan that has admitted the work.
-    let dearer = plan_with("{ input: 6 EUR, output: 30 EUR }");
-    world.ledger.publish_plan(&dearer, None, false, "test").await.unwrap();
-
-    // The next start has no plan at first.
-    world.cluster.stop(0);
-    let _gateway = world.launch(world.config("a", asks)).await;
-    world.cluster.start(0);
-    assert_eq!([world.used("acme", "money").await, world.used("beta", "money").await], [LARGE; 2]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn work_that_the_ledger_cannot_store_is_cancelled_and_its_id_is_not_told() {
     let mut world = world().await;
     let gateway = world.gateway("a", asks).await;

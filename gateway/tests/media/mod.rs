@@ -4,6 +4,7 @@ mod adoption;
 mod batches;
 mod cancelled;
 mod colleagues;
+mod earlier_plans;
 mod lists;
 mod requests;
 pub mod two_gateways;

@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::admission::engine::tools::misplaced_keys::redact_model;
 use holdfast_proto::ledger::plan::{Metered, Price, TokenClasses};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::{CODE_RUNS, FILE_SEARCHES, IMAGES, WEB_SEARCHES};
 use crate::llm::answer::AnswerMetadata;
+use crate::llm::ended_response::{StoredMetered, StoredTokens};
 use crate::llm::json::{elements, parse_abridged};
 use crate::llm::usage::{self, COMPLETION_DETAILS, PROMPT_DETAILS, is_token_field, number};
 
@@ -56,8 +57,9 @@ const ITEMS: [(&str, &str); 4] = [
     ("image_generation_call", IMAGES),
 ];
 
-/// What an answer says about its cost.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// What an answer says about its cost. The journal stores it in an [`EndedResponse`](crate::llm::EndedResponse).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Charges {
     pub(super) options: BTreeMap<String, String>,
     /// What the usage counts.
@@ -67,19 +69,22 @@ pub(crate) struct Charges {
     /// What the gateway has counted in the output. It counts if the usage does not say.
     pub(super) counted: BTreeMap<String, u64>,
     /// A container has one fee, however often it runs code.
+    #[serde(skip)]
     containers: BTreeSet<String>,
     /// Work with a bill of its own. Its tokens are in the sum of the answer.
     pub(super) attempts: Vec<Attempt>,
     /// The tokens of the picture tool, which are not in that sum.
+    #[serde(with = "StoredMetered")]
     pub(super) pictures: Metered,
     /// The cost that the provider reports, in millionths of a dollar.
     pub(super) reported: Option<u64>,
 }
 
 /// One entry of `iterations`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Attempt {
     pub(super) model: Option<String>,
+    #[serde(with = "StoredTokens")]
     pub(super) tokens: TokenClasses,
 }
 

@@ -107,8 +107,17 @@ impl UsageTally {
     pub(crate) fn record_body(&mut self, body: &[u8]) -> OperationEnd {
         let (Answer { usage, completion, .. }, names) =
             run_blocking_if_large(body.len(), || read_named_answer(self.form, body));
-        self.trail.record_names(&names);
-        let names = &names;
+        self.record_answer(usage, completion, &names)
+    }
+
+    /// As [`UsageTally::record_body`], for the parts of an [`Answer`] that is already read.
+    pub(crate) fn record_answer(
+        &mut self,
+        usage: Option<Usage>,
+        completion: Option<u64>,
+        names: &AnswerNames,
+    ) -> OperationEnd {
+        self.trail.record_names(names);
         let lacks_completion = usage.is_none_or(|usage| usage.classes.completion() == 0);
         // The second value estimates a completion that the provider has not reported: from the text of the answer, or
         // from what callers have received in streams, whichever is larger.

@@ -29,16 +29,16 @@ pub(crate) fn resume(store: &Arc<Store>) {
                 format!("the configuration has no upstream with the name {:?} any more", record.upstream)
             })?;
             let (tally, location) = record.restore(&upstream)?;
-            Ok((tally, location, upstream, record.usage_deadline_ms))
+            Ok((tally, location, upstream, record))
         });
         match resumed {
-            Ok((tally, location, upstream, usage_deadline_ms)) => {
+            Ok((tally, location, upstream, Record { usage_deadline_ms, ended, .. })) => {
                 if let Some(running) = store.services.operations.resume(id, usage_deadline_ms) {
                     if let Some(batches) = tally.batch.as_ref().and_then(|hold| hold.batches()) {
                         store.lists.note_made(&tally, batches.path, id, &upstream, &location.id);
                     }
                     let shared = Some(SharedWork::from_operation(&running, &tally, &upstream, &location));
-                    WorkTask { counted: Some(Execution::ByLedger(running)), shared, tally, location }
+                    WorkTask { counted: Some(Execution::ByLedger(running)), shared, tally, location, ended }
                         .spawn(store, false);
                 }
             }
@@ -133,5 +133,5 @@ pub(super) fn take_up(
             && store.services.admission.ledger_ms() < claim.overdue_at_ms
     });
     let shared = Some(SharedWork { tenant, reservation, usage_deadline_ms, id, stored });
-    WorkTask { counted: None, shared, tally, location }.spawn(store, is_guest);
+    WorkTask { counted: None, shared, tally, location, ended: None }.spawn(store, is_guest);
 }

@@ -167,7 +167,8 @@ impl StoredCall {
         // Write the entry before the task starts. Otherwise the task might settle the work and remove the entry before
         // it is complete.
         let stored = store.services.cut.run_until_cancelled(self.share(&location, tally, false)).await;
-        WorkTask { counted: Some(counted), shared, tally: tally.clone(), location }.spawn(&store, false);
+        WorkTask { counted: Some(counted), shared, tally: tally.clone(), location, ended: None }
+            .spawn(&store, false);
         stored
             .unwrap_or_else(|| Err(ErrorAnswer::stopping()))
             .map_err(|cause| ErrorAnswer::unstored_work(&cause))

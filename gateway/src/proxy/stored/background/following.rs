@@ -13,13 +13,14 @@ use tokio::sync::watch;
 use tracing::Instrument;
 
 use super::poll::{Hint, PollOutcome, Poller};
+use super::record::Record;
 use super::shared::{Follower, SharedWork};
-use super::streams::reports_completion;
 use super::{Key, WorkHandle, WorkLocation};
 use crate::limits::{
     BATCH_AGE_MAX, RECONCILE_INTERVAL, RENEWALS_PER_DEADLINE, RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN,
     RESPONSE_ON_SHARD_MAX, RESPONSE_PAUSE_MAX,
 };
+use crate::llm::EndedResponse;
 use crate::proxy::stored::Store;
 use crate::proxy::usage::tally::UsageTally;
 use crate::registry::Registry;
@@ -33,6 +34,8 @@ pub(super) struct WorkTask {
     pub(super) shared: Option<SharedWork>,
     pub(super) tally: UsageTally,
     pub(super) location: WorkLocation,
+    /// The ended response, if an earlier start has read it.
+    pub(super) ended: Option<Box<EndedResponse>>,
 }
 
 impl WorkTask {
@@ -109,11 +112,19 @@ impl WorkTask {
         if let Some(tally) = &mut poller.of_batch {
             complete_prices(tally, store).await;
         }
-        let (outcome, received) = tokio::select! {
-            ended = self.wait_until_ended(store, poller) => ended,
-            () = self.keep_renewing(store, &poller.is_guest) => (PollOutcome::Settled, 0),
+        let (outcome, received) = match self.ended.take() {
+            Some(response) => (PollOutcome::Response(response), 0),
+            None => tokio::select! {
+                ended = self.wait_until_ended(store, poller) => ended,
+                () = self.keep_renewing(store, &poller.is_guest) => (PollOutcome::Settled, 0),
+            },
         };
         self.tally.received = self.tally.received.max(received);
+        if let PollOutcome::Response(response) = &outcome
+            && self.tally.prices.policy.is_none()
+        {
+            Box::pin(self.write_unpriced(store, &poller.upstream.config.name, response)).await;
+        }
         let is_settled = !matches!(outcome, PollOutcome::NotYet);
         if is_settled {
             // Boxed, since few of the many tasks are at this step.
@@ -136,7 +147,7 @@ impl WorkTask {
     async fn wait_until_ended(&self, store: &Store, poller: &Poller) -> (PollOutcome, u64) {
         let outcome = poller.poll_until_ended(|| is_final(store, self.shared.as_ref())).await;
         let lacks_usage = match &outcome {
-            PollOutcome::Response(body) => !reports_completion(body),
+            PollOutcome::Response(response) => !response.reports_completion(),
             other => matches!(other, PollOutcome::Gone) && self.tally.batch.is_none(),
         };
         if !lacks_usage {
@@ -174,12 +185,25 @@ impl WorkTask {
         }
     }
 
+    /// Writes the usage of a response to the journal before it waits for its plan, which may last as long as an outage.
+    async fn write_unpriced(&mut self, store: &Store, upstream: &str, response: &EndedResponse) {
+        let Some(Execution::ByLedger(running)) = &mut self.counted else { return };
+        let mut record = Record::new(&self.tally, upstream, &self.location, running.usage_deadline_ms());
+        record.ended = Some(Box::new(response.clone()));
+        if let Err(error) = store.services.operations.mark_as_background(running, record.to_bytes()).await {
+            tracing::error!(id = %running.id(), %error, "the usage of this response cannot be written to the journal");
+        }
+    }
+
     async fn settle(&mut self, store: &Store, outcome: PollOutcome) {
         let tally = &mut self.tally;
         complete_prices(tally, store).await;
         // The flag says whether the provider has reported the usage, so that it is not a guess.
         let (is_reported, end) = match outcome {
-            PollOutcome::Response(body) => (reports_completion(&body), tally.record_body(&body)),
+            PollOutcome::Response(response) => (
+                response.reports_completion(),
+                tally.record_answer(response.usage(), response.completion, &response.names),
+            ),
             PollOutcome::Batch(usage) => (usage.is_read(), usage.into_operation_end(tally)),
             PollOutcome::Gone => (false, tally.record_unknown_usage()),
             PollOutcome::Settled | PollOutcome::NotYet => return,

@@ -13,8 +13,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 
+use crate::large_work::run_blocking_if_large;
 use crate::limits::{OLD_WORK_PAUSE_MAX, RESPONSE_GONE_TIMES, RESPONSE_PAUSE_MAX, RESPONSE_TIMEOUT};
-use crate::llm::{Api, BACKGROUND_FORM, BatchState, ResponseState};
+use crate::llm::{Api, BACKGROUND_FORM, BatchState, EndedResponse, ResponseState};
 use crate::proxy::stored::batches::BatchUsage;
 use crate::proxy::usage::tally::UsageTally;
 use crate::upstream::{NoAnswer, Upstream, collect};
@@ -55,7 +56,7 @@ pub(super) struct Hint {
 
 /// Why the polls have ended.
 pub(super) enum PollOutcome {
-    Response(Bytes),
+    Response(Box<EndedResponse>),
     Batch(BatchUsage),
     /// The provider no longer has the work, or did not end it in time.
     Gone,
@@ -63,6 +64,12 @@ pub(super) enum PollOutcome {
     Settled,
     /// Another gateway follows the work, and the single poll of this gateway has not found the usage.
     NotYet,
+}
+
+impl PollOutcome {
+    fn read_response(body: &[u8]) -> PollOutcome {
+        PollOutcome::Response(Box::new(run_blocking_if_large(body.len(), || EndedResponse::read(body))))
+    }
 }
 
 /// What an answer says about the response.
@@ -101,10 +108,9 @@ impl Poller {
         loop {
             let _ = timeout(pause, self.hint.wake.notified()).await;
             pause = pause_after(pause, self.began.elapsed());
-            if let Some(body) = self.hint.response.lock().take()
-                && self.of_batch.is_none()
-            {
-                return PollOutcome::Response(body);
+            let hinted = self.hint.response.lock().take();
+            if let Some(body) = hinted.filter(|_| self.of_batch.is_none()) {
+                return PollOutcome::read_response(&body);
             }
 
             let is_last = gone_count + 1 == RESPONSE_GONE_TIMES;
@@ -168,7 +174,7 @@ impl Poller {
             return Ok(if is_running {
                 WorkStatus::Running
             } else {
-                WorkStatus::Ended(PollOutcome::Response(body))
+                WorkStatus::Ended(PollOutcome::read_response(&body))
             });
         };
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::WorkLocation;
 use super::price::StoredPrice;
-use crate::llm::{BACKGROUND_FORM, Estimate, Form};
+use crate::llm::{BACKGROUND_FORM, EndedResponse, Estimate, Form};
 use crate::proxy::request::owner::Owner;
 use crate::proxy::request::prices::Prices;
 use crate::proxy::usage::batch_hold::BatchHold;
@@ -74,6 +74,9 @@ pub(super) struct Record {
     tokens_below_hold: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     micros_below_hold: Option<u64>,
+    /// Set in the journal while an ended response waits for its plan. The provider may delete the response meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ended: Option<Box<EndedResponse>>,
 }
 
 impl Record {
@@ -112,6 +115,7 @@ impl Record {
             report: tally.report.clone(),
             tokens_below_hold: tally.below_hold.get(Unit::Tokens),
             micros_below_hold: tally.below_hold.get(Unit::Micros),
+            ended: None,
         }
     }
 
@@ -201,6 +205,7 @@ mod tests {
             report: None,
             tokens_below_hold: None,
             micros_below_hold: None,
+            ended: None,
         }
     }
 

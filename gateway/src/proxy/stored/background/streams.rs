@@ -14,7 +14,7 @@ use super::poll::{get, pause_after, poll_slot};
 use super::shared::{self, SharedWork, StoredWork};
 use crate::answer::ErrorAnswer;
 use crate::limits::STREAMS_WAIT_MAX;
-use crate::llm::{BACKGROUND_FORM, ResponseState, read_answer};
+use crate::llm::{EndedResponse, ResponseState};
 use crate::proxy::stored::Store;
 use crate::proxy::stored::call::StoredCall;
 use crate::registry::Registry;
@@ -22,11 +22,6 @@ use crate::upstream::{Upstream, collect};
 
 /// A provider ends the streams of a response when it ends the response, so the first wait for them is short.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
-
-/// Whether a response says how many tokens the model has written.
-pub(super) fn reports_completion(response: &[u8]) -> bool {
-    read_answer(BACKGROUND_FORM, response).usage.is_some_and(|usage| usage.classes.completion() > 0)
-}
 
 impl StoredCall {
     /// Call this before a caller gets a stream. If it is of a stored response, returns the reservations that now count it as open.
@@ -72,7 +67,9 @@ impl StoredCall {
         let _slot = poll_slot(upstream, &self.tenant).await;
         let Ok(Some(body)) = get(upstream, &self.tenant, self.api, &address).await else { return Ok(()) };
         let body = collect(body, &upstream.config).await.unwrap_or_default();
-        if ResponseState::read(&body).is_none_or(|state| !state.is_cancelled()) || reports_completion(&body) {
+        if ResponseState::read(&body).is_none_or(|state| !state.is_cancelled())
+            || EndedResponse::read(&body).reports_completion()
+        {
             return Ok(());
         }
         let detail = "this response was cancelled and has no usage, so it cannot be streamed again; get it without `stream`";
