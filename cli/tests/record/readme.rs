@@ -1,4 +1,4 @@
-//! The Rust example of the README and of the client's README.
+//! The Rust example of client/README.md.
 
 use std::error::Error;
 use std::path::Path;
@@ -21,15 +21,14 @@ async fn example(node: &str, data_dir: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 #[test]
-fn the_readmes_show_the_code_that_books_212_tokens_on_the_demo_cluster() {
+fn the_clients_readme_shows_the_code_that_books_212_tokens_on_the_demo_cluster() {
     let code: Vec<_> = include_str!("readme.rs").lines().map(str::trim).collect();
     let code = code.join("\n").replace("[node]", r#"["127.0.0.1:8081"]"#);
     let code = code.replace("data_dir", r#""chat-1.data""#);
-    for page in [include_str!("../../../README.md"), include_str!("../../../client/README.md")] {
-        let shown = page.split_once("```rust\n").unwrap().1.split_once("```").unwrap().0;
-        for part in shown.split("\n\n") {
-            assert!(code.contains(part), "{part}");
-        }
+    let page = include_str!("../../../client/README.md");
+    let shown = page.split_once("```rust\n").unwrap().1.split_once("```").unwrap().0;
+    for part in shown.split("\n\n") {
+        assert!(code.contains(part), "{part}");
     }
 
     let folder = tempfile::tempdir().unwrap();
