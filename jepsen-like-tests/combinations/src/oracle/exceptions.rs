@@ -23,7 +23,7 @@ pub const UNREAD_FAILURE: Exception = Exception {
 /// Also if an earlier upstream may have run it.
 pub const REJECTED_REQUEST: Exception = Exception {
     name: "rejected_request",
-    page: "guides/upstreams.md",
+    page: "reference/forwarding.md",
     words: "other 3xx and 4xx | the caller's | the provider's response | no | no | no | the request, no tokens",
 };
 
@@ -35,13 +35,13 @@ pub const LOST_OPEN_RUN: Exception = Exception {
 
 pub const LOST_SHARD_RESERVATION: Exception = Exception {
     name: "lost_shard_reservation",
-    page: "concepts/emergency.md",
+    page: "reference/outages.md",
     words: "You settle after the gateway has restarted. | The call gets 404, and the usage is unknown.",
 };
 
 pub const DRY_RUN: Exception = Exception {
     name: "dry_run",
-    page: "concepts/emergency.md",
+    page: "reference/outages.md",
     words: "A dry run ignores `reservation_max` and freezes",
 };
 
@@ -65,13 +65,13 @@ pub const SHARDS_HOLD_CAPACITY: Exception = Exception {
 
 pub const STALE_IN_OUTAGE: Exception = Exception {
     name: "stale_in_outage",
-    page: "concepts/emergency.md",
+    page: "reference/outages.md",
     words: "The gateway knows only the freezes that it has read before the outage.",
 };
 
 pub const KEY_IN_OUTAGE: Exception = Exception {
     name: "key_in_outage",
-    page: "concepts/emergency.md",
+    page: "reference/outages.md",
     words: "a request may run twice if its retry reaches another gateway, or comes after a restart",
 };
 
@@ -84,13 +84,13 @@ pub const QUOTA_IN_OUTAGE: Exception = Exception {
 /// An edit can change that name, and the models of an alias share it if a request has an idempotency key.
 pub const ONE_COUNTED_NAME: Exception = Exception {
     name: "one_counted_name",
-    page: "guides/upstreams.md",
+    page: "reference/forwarding.md",
     words: "limits with `+model`, use [only one of the names]",
 };
 
 pub const LIMITER_KNOWS_NO_ALIAS: Exception = Exception {
     name: "limiter_knows_no_alias",
-    page: "guides/upstreams.md",
+    page: "reference/forwarding.md",
     words: "Only gateways with your `aliases` know these.",
 };
 
@@ -102,19 +102,19 @@ pub const DEGRADED_AFTER_RESERVING: Exception = Exception {
 
 pub const OPEN_BREAKER: Exception = Exception {
     name: "open_breaker",
-    page: "guides/upstreams.md",
+    page: "reference/forwarding.md",
     words: "a circuit breaker puts it last for 10 s, even behind the fallback models",
 };
 
 pub const SLOW_LINE: Exception = Exception {
     name: "slow_line",
-    page: "guides/capacity.md",
+    page: "reference/waiting.md",
     words: "a bucket whose line moves too slowly to serve the request",
 };
 
 pub const WAITS_AGAIN: Exception = Exception {
     name: "waits_again",
-    page: "guides/capacity.md",
+    page: "reference/waiting.md",
     words: "The request then gives up its reservation, and waits again at the end of the line.",
 };
 
