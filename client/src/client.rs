@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use holdfast_erased::Erased;
 use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::fast::Want;
 use holdfast_proto::ledger::Details;
@@ -41,7 +42,7 @@ use crate::transport::router::{PickedMember, Router, follow_members};
 /// connections.
 #[derive(Clone, Debug)]
 pub struct Client {
-    shared: Arc<SharedClient>,
+    shared: Arc<Erased<SharedClient>>,
     pub(crate) options: CallOptions,
     /// If set, calls go to this member only.
     pinned: Option<Arc<Peer>>,
@@ -115,7 +116,7 @@ impl Client {
             last_failure: Mutex::new(ErrorReason::Unreachable),
         });
         let abandoned = CleanupTask::spawn(Arc::clone(&core), options);
-        let shared = Arc::new(SharedClient { core, abandoned: Mutex::new(Some(abandoned)) });
+        let shared = Arc::new(Erased::new(SharedClient { core, abandoned: Mutex::new(Some(abandoned)) }));
         Client {
             shared,
             options,

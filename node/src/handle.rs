@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_ceiling::Ceilings;
+use holdfast_erased::Erased;
 use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_ledger::{Book, Command, Refusal, ReservationId};
@@ -53,7 +54,7 @@ pub(crate) struct Inner<R: AsyncRuntime> {
 
 /// A handle to a running node. Cheap to clone, and usable from any thread.
 pub struct NodeHandle<R: AsyncRuntime> {
-    pub(crate) inner: Arc<Inner<R>>,
+    pub(crate) inner: Arc<Erased<Inner<R>>>,
 }
 
 impl<R: AsyncRuntime> Clone for NodeHandle<R> {
@@ -64,7 +65,7 @@ impl<R: AsyncRuntime> Clone for NodeHandle<R> {
 
 impl<R: AsyncRuntime> NodeHandle<R> {
     pub(crate) fn new(inner: Inner<R>) -> Self {
-        NodeHandle { inner: Arc::new(inner) }
+        NodeHandle { inner: Arc::new(Erased::new(inner)) }
     }
 
     /// This node's identity.

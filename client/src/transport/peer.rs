@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use holdfast_erased::Erased;
 use holdfast_proto::{ErrorReason, Failure};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -13,8 +14,8 @@ use crate::transport::link::{Link, Submission};
 /// One member. The stream's task does not hold the peer, so the task ends when the last client is gone.
 #[derive(Debug)]
 pub(crate) struct Peer {
-    dial: Arc<Dialer>,
-    link: Mutex<Option<RunningLink>>,
+    dial: Erased<Arc<Dialer>>,
+    link: Erased<Mutex<Option<RunningLink>>>,
 }
 
 #[derive(Debug)]
@@ -25,7 +26,7 @@ struct RunningLink {
 
 impl Peer {
     pub(crate) fn new(dial: Dialer) -> Arc<Self> {
-        Arc::new(Peer { dial: Arc::new(dial), link: Mutex::new(None) })
+        Arc::new(Peer { dial: Erased::new(Arc::new(dial)), link: Erased::new(Mutex::new(None)) })
     }
 
     pub(crate) fn address(&self) -> &str {

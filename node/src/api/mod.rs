@@ -23,9 +23,11 @@ mod services;
 mod stream;
 mod twins;
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_erased::Erased;
 use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::command::Sender;
 use holdfast_ledger::{Answer, Command};
@@ -63,7 +65,17 @@ pub(crate) use twins::TwinScans;
 pub(crate) type Node = crate::on_tokio::TokioNode;
 
 /// What every service needs.
-pub(crate) struct Context {
+pub(crate) struct Context(Erased<ContextFields>);
+
+impl Deref for Context {
+    type Target = ContextFields;
+
+    fn deref(&self) -> &ContextFields {
+        &self.0
+    }
+}
+
+pub(crate) struct ContextFields {
     pub(crate) node: Node,
     pub(crate) node_id: u64,
     pub(crate) cluster_id: String,
@@ -128,6 +140,10 @@ impl From<&QueueBounds> for Bounds {
 }
 
 impl Context {
+    pub(crate) fn new(fields: ContextFields) -> Arc<Context> {
+        Arc::new(Context(Erased::new(fields)))
+    }
+
     fn replica(&self) -> &Replica {
         self.node.replica()
     }

@@ -9,6 +9,7 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::raft::members::{Change, MembershipVersion};
+use holdfast_erased::Erased;
 use holdfast_ledger::Command;
 use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::member::RetireMember;
@@ -291,7 +292,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
 }
 
 /// Completes pending membership changes while the node runs.
-pub(crate) async fn reconcile_members<R: AsyncRuntime>(node: Weak<Inner<R>>) {
+pub(crate) async fn reconcile_members<R: AsyncRuntime>(node: Weak<Erased<Inner<R>>>) {
     loop {
         R::sleep(RECONCILE_POLL).await;
         let Some(inner) = node.upgrade() else { return };

@@ -1,6 +1,7 @@
 //! The state that the parts of one node share: identity, clock, replica, and the reports of its peers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use holdfast_erased::Erased;
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_proto::v1;
 use openraft::Raft;
@@ -38,7 +40,7 @@ use crate::storage::DiskWatch;
 use crate::storage::identity::Identity;
 
 /// openraft's handle with this crate's types.
-pub(super) type RaftNode<R> = Raft<TypeConfig<R>, StateMachine<R>>;
+pub(super) type RaftNode<R> = Arc<Erased<Raft<TypeConfig<R>, StateMachine<R>>>>;
 
 type WatchSenderOf<R, T> = <<R as AsyncRuntime>::Watch as Watch>::Sender<T>;
 pub(crate) type WatchReceiverOf<R, T> = <<R as AsyncRuntime>::Watch as Watch>::Receiver<T>;
@@ -75,7 +77,17 @@ pub(super) struct PeerReport {
     pub(super) disk_wait: Duration,
 }
 
-pub(crate) struct Shared<R: AsyncRuntime> {
+pub(crate) struct Shared<R: AsyncRuntime>(Erased<SharedFields<R>>);
+
+impl<R: AsyncRuntime> Deref for Shared<R> {
+    type Target = SharedFields<R>;
+
+    fn deref(&self) -> &SharedFields<R> {
+        &self.0
+    }
+}
+
+pub(crate) struct SharedFields<R: AsyncRuntime> {
     pub(crate) identity: Identity,
     pub(crate) timeouts: Timeouts,
     /// The newest rules version that this member supports.
@@ -137,7 +149,7 @@ impl<R: AsyncRuntime> Shared<R> {
     ) -> Self {
         let (fatal, _) = R::Watch::channel(None);
         let (stopping, _) = R::Watch::channel(false);
-        Shared {
+        let fields = SharedFields {
             incarnations: Incarnations::new(identity.node_id),
             identity,
             timeouts,
@@ -162,7 +174,8 @@ impl<R: AsyncRuntime> Shared<R> {
             fatal: Mutex::new(fatal),
             stopping: Mutex::new(stopping),
             stream_ended: Mutex::new(R::Watch::channel(None).0),
-        }
+        };
+        Shared(Erased::new(fields))
     }
 
     /// Changes at the end of each [`OpenStream`].

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_erased::Erased;
+use openraft::Raft;
 use openraft::StorageHelper;
 use openraft_rt::{AsyncRuntime, Instant};
 use rand::RngExt;
@@ -203,8 +205,9 @@ pub(crate) async fn start_raft<R: AsyncRuntime>(
 
     // Run Raft.
     let network = Network { shared: shared.clone(), transport, offload: offload.clone() };
-    let raft = RaftNode::<R>::build(node_id, config, network, store, machine).await;
+    let raft = Raft::build(node_id, config, network, store, machine).await;
     let raft = raft.map_err(|e| StartError::State(e.to_string()))?;
+    let raft: RaftNode<R> = Arc::new(Erased::new(raft));
     let _ = shared.raft.set(raft.clone());
     shared.update_election_permission();
     raft.run();

@@ -51,7 +51,7 @@ use self::clients::Clients;
 use self::data::DataDirectory;
 use self::history::History;
 use self::usage_index::IndexThread;
-use crate::api::{Access, Context, Readers, Shares};
+use crate::api::{Access, Context, ContextFields, Readers, Shares};
 use crate::backup::Backups;
 use crate::config::NodeConfig;
 use crate::events::EventBell;
@@ -162,7 +162,7 @@ impl Running {
         warn_if_open(&access);
         let shares = Shares::new(&config.queue);
         node.count_places_in(&shares.all);
-        let cx = Arc::new(Context {
+        let cx = Context::new(ContextFields {
             node: node.clone(),
             node_id: config.node_id,
             cluster_id: config.cluster_id.clone(),

@@ -10,6 +10,7 @@ use crate::{root, sources};
 const ARROWS: &[(&str, &[&str])] = &[
     ("support/secrets", &[]),
     ("support/config", &["secrets"]),
+    ("support/erased", &[]),
     ("support/open-files", &[]),
     ("support/wake-relay", &[]),
     ("support/http-client", &["open-files", "wake-relay"]),
@@ -26,10 +27,22 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("support/ceiling", &["proto"]),
     ("support/fair", &["ledger"]),
     ("support/oidc", &["config", "https", "proto"]),
-    ("client", &["ceiling", "fair", "open-files", "proto", "secrets", "tls"]),
+    ("client", &["ceiling", "erased", "fair", "open-files", "proto", "secrets", "tls"]),
     (
         "node",
-        &["ceiling", "config", "fair", "https", "ledger", "oidc", "open-files", "ports", "proto", "tls"],
+        &[
+            "ceiling",
+            "config",
+            "erased",
+            "fair",
+            "https",
+            "ledger",
+            "oidc",
+            "open-files",
+            "ports",
+            "proto",
+            "tls",
+        ],
     ),
     ("gateway/stand-in", &["ports"]),
     (
