@@ -14,6 +14,8 @@ mod paths_of_0_5_0;
 mod paths_of_0_6_0;
 #[path = "released/0.7.0/paths.rs"]
 mod paths_of_0_7_0;
+#[path = "released/0.8.0/paths.rs"]
+mod paths_of_0_8_0;
 mod surface;
 
 use std::path::{Path, PathBuf};

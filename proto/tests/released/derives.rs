@@ -1,4 +1,4 @@
-//! The messages that releases 0.2.0 to 0.7.0 had with `Eq` and `Hash`, or with `Copy`. If one loses a trait, this does not build.
+//! The messages that releases 0.2.0 to 0.8.0 had with `Eq` and `Hash`, or with `Copy`. If one loses a trait, this does not build.
 //!
 //! Never remove a name. A message with `Copy` can gain only numbers and flags; no message can gain a map.
 
@@ -124,4 +124,15 @@ each! { is_copy:
 // Since 0.7.0.
 each! { is_hashable:
     ReserveOptions, TunnelRequest, TunnelResponse, UpstreamOutage, UsageAttempt,
+}
+
+// Since 0.8.0.
+each! { is_hashable:
+    ActivityInterval, Durations, Election, ExplainedStop, MemberLink, RateUse, SearchRatesRequest, Twin, UnitNameRequest,
+    UnitNameResponse, UpstreamAttempt,
+}
+
+// Since 0.8.0.
+each! { is_copy:
+    Durations, MemberLink, UnitNameRequest,
 }

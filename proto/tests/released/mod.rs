@@ -1,4 +1,4 @@
-//! What programs that were written for releases 0.2.0 to 0.7.0 need of the generated code.
+//! What programs that were written for releases 0.2.0 to 0.8.0 need of the generated code.
 
 mod derives;
 
