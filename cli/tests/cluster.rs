@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::common;
 use crate::common::node::Site;
-use crate::common::{Dev, program};
+use crate::common::{Answer, Dev, program};
 
 const ROUTE: [&str; 2] = ["--route", "chat.generate"];
 
@@ -724,6 +724,48 @@ fn members_die_are_reported_and_the_data_stays() {
     assert_eq!(found["request_digest"], held["request_digest"]);
     let history = dev.ask(&["history", "--tenant", "acme"]).document();
     assert!(history["complete_from_revision"].is_u64(), "{history}");
+}
+
+#[test]
+fn a_hold_outlives_each_leader_that_the_demo_kills() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start(&folder.path().join("data"));
+    let held = reserve(&dev, &["acme", "--amount", "tokens=1200", "--hold-ttl", "1h"]).document();
+    for _ in 0..2 {
+        let done = dev.ask(&["dev", "kill-leader"]).document();
+        assert_ne!(done["killed"], done["leader"]);
+        assert_eq!(dev.ask(&["get", held["id"].as_str().unwrap()]).document()["state"], "RESERVED");
+        assert_eq!(dev.ask(&["audit"]).document()["ok"], true);
+        let killed = done["killed"].as_u64().unwrap() as usize;
+        assert!(!is_running(&dev.node(killed - 1, "pid")), "{done}");
+    }
+    let addresses = [0, 1, 2].map(|node| dev.node(node, "client"));
+    assert_eq!(dev.stop(), Some(0));
+    assert!(
+        addresses.iter().all(|address| std::net::TcpStream::connect(address).is_err()),
+        "a node still runs"
+    );
+}
+
+#[test]
+fn only_a_demo_that_can_elect_another_leader_has_its_leader_killed() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start_with(&folder.path().join("alone"), &["--nodes", "1"]);
+    let answer = dev.ask_at(0, &["dev", "kill-leader"]);
+    assert!(answer.code == 2 && answer.stderr.contains("--nodes 3"), "{}", answer.stderr);
+    assert!(is_running(&dev.node(0, "pid")));
+
+    // With another temporary directory, the nodes look like those of a real cluster.
+    let dev = Dev::start(&folder.path().join("three"));
+    let mut command = program();
+    command.args(["dev", "kill-leader", "--endpoints", &dev.node(0, "client")]).env("TMPDIR", folder.path());
+    let answer = Answer::of(command.output().unwrap());
+    assert!(answer.code == 1 && answer.stderr.contains("run with `holdfast dev`"), "{}", answer.stderr);
+    assert!((0..3).all(|node| is_running(&dev.node(node, "pid"))));
+}
+
+fn is_running(pid: &str) -> bool {
+    Command::new("kill").args(["-0", pid]).output().unwrap().status.success()
 }
 
 fn now_ms() -> u64 {

@@ -13,6 +13,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::kill_switch::{Downtime, KillSwitch};
 use crate::failure::{Failure, Outcome};
 use crate::task::task;
 
@@ -30,6 +31,8 @@ pub struct ChildCommand {
     pub arguments: Vec<OsString>,
     /// The file for its output.
     pub log: PathBuf,
+    /// Set for a node, which gets a [`KillSwitch`].
+    pub client_address: Option<String>,
 }
 
 /// A child that ended by itself.
@@ -76,13 +79,15 @@ impl Fleet {
         for start in starts {
             let child = spawn(start)?;
             fleet.pids.push(child.id().unwrap_or_default());
-            let watch = watch_child(child, start.clone(), fleet.stop.subscribe(), report.clone());
+            // The cluster is useful without a switch too, for example on a machine without a temporary directory.
+            let switch = start.client_address.as_deref().and_then(|address| KillSwitch::bind(address).ok());
+            let watch = watch_child(child, start.clone(), switch, fleet.stop.subscribe(), report.clone());
             fleet.watchers.spawn(task(watch));
         }
         Ok(fleet)
     }
 
-    /// Process ids, in the order of the starts.
+    /// Process ids of the first start, in the order of the commands.
     pub fn pids(&self) -> &[u32] {
         &self.pids
     }
@@ -135,24 +140,48 @@ fn spawn(start: &ChildCommand) -> Outcome<Child> {
 
 async fn watch_child(
     mut child: Child,
-    start: ChildCommand,
+    mut start: ChildCommand,
+    switch: Option<KillSwitch>,
     mut stop: watch::Receiver<bool>,
     report: mpsc::Sender<ChildExit>,
 ) {
-    // `wait` closes the child's standard input first, which would stop the child. So take the pipe out.
-    let pipe = child.stdin.take();
-    let ended = tokio::select! {
-        status = child.wait() => Some(status),
-        () = wait_for_stop(&mut stop) => None,
-    };
-    if let Some(status) = ended {
-        drop(report.send(ChildExit { start, status }).await);
-        return;
-    }
-    drop(pipe);
-    if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
+    let status = loop {
+        // `wait` closes the child's standard input first, which would stop the child. So take the pipe out.
+        let pipe = child.stdin.take();
+        let downtime = tokio::select! {
+            status = child.wait() => break status,
+            downtime = wait_for_kill(switch.as_ref()) => downtime,
+            () = wait_for_stop(&mut stop) => {
+                drop(pipe);
+                if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
+                    drop(child.kill().await);
+                }
+                return;
+            }
+        };
         drop(child.kill().await);
+        tokio::select! {
+            () = downtime.confirm_and_wait() => {}
+            () = wait_for_stop(&mut stop) => return,
+        }
+        // The cluster is founded by now.
+        start.arguments.retain(|argument| argument != "--bootstrap");
+        match spawn(&start) {
+            Ok(restarted) => child = restarted,
+            Err(failure) => break Err(std::io::Error::other(failure.problem)),
+        }
+    };
+    drop(report.send(ChildExit { start, status }).await);
+}
+
+/// Never returns without a working switch.
+async fn wait_for_kill(switch: Option<&KillSwitch>) -> Downtime {
+    if let Some(switch) = switch
+        && let Ok(downtime) = switch.accept().await
+    {
+        return downtime;
     }
+    std::future::pending().await
 }
 
 /// Returns when `stop` becomes true or its sender is dropped.

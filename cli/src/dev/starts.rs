@@ -62,7 +62,7 @@ impl Layout {
 
     fn make_command(&self, name: &str, arguments: Vec<OsString>) -> ChildCommand {
         let log = self.root.join(format!("{}.log", name.replace(' ', "-")));
-        ChildCommand { name: name.to_owned(), arguments, log }
+        ChildCommand { name: name.to_owned(), arguments, log, client_address: None }
     }
 
     fn write_config(&self, name: &str, config: &impl Configuration) -> Outcome<PathBuf> {
@@ -95,7 +95,8 @@ impl Layout {
         if !self.founded {
             arguments.push("--bootstrap".into());
         }
-        Ok(self.make_command(&format!("node {}", node.id), arguments))
+        let command = self.make_command(&format!("node {}", node.id), arguments);
+        Ok(ChildCommand { client_address: Some(node.client()), ..command })
     }
 }
 

@@ -3,6 +3,8 @@
 //! A mock provider answers behind the gateway. Each sample plan has its own demo traffic. The sample `Company` also
 //! creates API keys.
 
+mod kill_leader;
+
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
@@ -19,7 +21,10 @@ const DAYS_DEFAULT: u16 = 35;
 
 /// Options of `dev`.
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 pub struct Args {
+    #[command(subcommand)]
+    command: Option<Command>,
     /// Number of nodes [default: 3]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: Option<u16>,
@@ -53,6 +58,13 @@ pub struct Args {
     stop_with_stdin: bool,
 }
 
+/// What can be done to a running demo.
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Kill the leader of a running demo with SIGKILL, wait for the election, and start the killed node again
+    KillLeader,
+}
+
 impl Args {
     fn has_traffic(&self, settings: &Settings) -> bool {
         !self.no_traffic && (self.sample == Some(Sample::Company) || !settings.output.is_json())
@@ -67,6 +79,9 @@ impl Args {
 
 /// Runs until it is stopped.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    if let Some(Command::KillLeader) = args.command {
+        return kill_leader::run(settings).await;
+    }
     let sample = args.sample.unwrap_or_default().plan();
     if args.print_plan {
         return settings.output.show(&json!({"document": sample}), || sample.to_owned());
@@ -248,7 +263,8 @@ fn format_tenant_examples(Shell { holdfast, curl, gateway, exports }: &Shell, ha
          {nearly_spent}Commands for the cluster:\n\n\
          {exports}\
          \x20 {holdfast} status\n\
-         \x20 {holdfast} top --watch\n"
+         \x20 {holdfast} top --watch\n\
+         \x20 {holdfast} dev kill-leader\n"
     )
 }
 
