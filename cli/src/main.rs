@@ -59,7 +59,7 @@ use std::process::ExitCode;
 use settings::Settings;
 
 /// Applying and answering a command takes a dozen small allocations. With the C library's allocator they took a third of a
-/// node's CPU time (docs/reference/performance.md).
+/// node's CPU time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

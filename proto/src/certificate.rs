@@ -68,7 +68,7 @@ impl Certificate {
         })
     }
 
-    /// The bytes to sign. docs/concepts/emergency.md has the layout.
+    /// The bytes to sign. node/README.md has the layout.
     pub fn signed_bytes(&self) -> Vec<u8> {
         let mut out = ByteWriter::default();
         out.put_text(HEADING);

@@ -49,7 +49,7 @@ reasons! {
     RejectedSpent = "REJECTED_SPENT",
     /// The same id was used with different content.
     Conflict = "CONFLICT",
-    /// The state of the reservation, or of the cluster's members, does not allow the call.
+    /// The state of the reservation, or of the cluster's nodes, does not allow the call.
     WrongState = "WRONG_STATE",
     /// Nothing has this name or id.
     NotFound = "NOT_FOUND",
@@ -67,17 +67,17 @@ reasons! {
     EventsGone = "EVENTS_GONE",
     /// A queue is full or a maximum is reached.
     Overloaded = "OVERLOADED",
-    /// Another member is the leader.
+    /// Another node is the leader.
     NotLeader = "NOT_LEADER",
-    /// The member knows of no leader.
+    /// The node knows of no leader.
     NoLeader = "NO_LEADER",
     /// No quorum confirmed the leader.
     NoQuorum = "NO_QUORUM",
-    /// The client could not connect to the member.
+    /// The client could not connect to the node.
     Unreachable = "UNREACHABLE",
     /// The leader's clock is out of bounds.
     ClockOutOfBounds = "CLOCK_OUT_OF_BOUNDS",
-    /// The member is stopping.
+    /// The node is stopping.
     ShuttingDown = "SHUTTING_DOWN",
     /// The deadline passed before the command was proposed.
     DroppedLate = "DROPPED_LATE",
@@ -85,11 +85,11 @@ reasons! {
     TimedOut = "TIMED_OUT",
     /// The command was proposed, and its outcome is unknown.
     OutcomeUnknown = "OUTCOME_UNKNOWN",
-    /// The identity of the member or the caller is not the expected one.
+    /// The identity of the node or the caller is not the expected one.
     WrongIdentity = "WRONG_IDENTITY",
-    /// The member does not support the call.
+    /// The node does not support the call.
     Unsupported = "UNSUPPORTED",
-    /// The member is stopping after a fatal error.
+    /// The node is stopping after a fatal error.
     NodeFailed = "NODE_FAILED",
 }
 
@@ -119,7 +119,7 @@ impl ErrorReason {
         }
     }
 
-    /// Whether a client may repeat the same call with the same id, on another member or after a pause. False if the answer is
+    /// Whether a client may repeat the same call with the same id, on another node or after a pause. False if the answer is
     /// a decision, or if a person must change something first.
     pub fn is_retryable(self) -> bool {
         match self {
@@ -163,7 +163,7 @@ impl ErrorReason {
         match self {
             Invalid => "A field is missing or wrong. The facts name every wrong field with its problem.",
             Unauthenticated => {
-                "The call has no valid credential. Or the member has refused the client's certificate, or needs TLS."
+                "The call has no valid credential. Or the node has refused the client's certificate, or needs TLS."
             }
             Denied => "The credential does not allow this call.",
             RejectedFrozen => "The subject is frozen on this route until an operator lifts the freeze.",
@@ -175,11 +175,11 @@ impl ErrorReason {
                 "The same id or operation was used before with different content. Or a cursor of the usage record is from another cluster."
             }
             WrongState => {
-                "The state of the reservation, or of the cluster's members, does not allow the call. The facts contain that of a reservation."
+                "The state of the reservation, or of the cluster's nodes, does not allow the call. The facts contain that of a reservation."
             }
             NotFound => "Nothing has this name or id, or it ended and is no longer stored.",
             IdTooOld => {
-                "The reservation id is unknown and too old. The facts contain the oldest accepted time. Or a booking is too old to be taken back."
+                "The reservation id is unknown and too old. The facts contain the oldest accepted time. Or a booking is too old to be refunded."
             }
             IdInFuture => "The time of the reservation id is too far ahead of the ledger's clock.",
             GenerationMismatch => "Another generation than the expected one is active.",
@@ -191,28 +191,28 @@ impl ErrorReason {
                 "The requested events, or rows of the usage record, are no longer stored. The facts contain the number of the oldest stored one."
             }
             Overloaded => "A queue is full or a configured maximum is reached. The facts name it.",
-            NotLeader => "Another member is the leader. The facts contain its address if it is known.",
-            NoLeader => "The member knows of no leader at the moment.",
+            NotLeader => "Another node is the leader. The facts contain its address if it is known.",
+            NoLeader => "The node knows of no leader at the moment.",
             Unreachable => {
-                "The client could not connect to the member, so it sent nothing. The client itself reports this."
+                "The client could not connect to the node, so it sent nothing. The client itself reports this."
             }
             NoQuorum => {
-                "No quorum confirmed that this member is the leader, which writes and linearizable reads need."
+                "No quorum confirmed that this node is the leader, which writes and linearizable reads need."
             }
             ClockOutOfBounds => {
                 "The leader's clock is wrong, so it hands leadership over. The message names the node whose clock to set."
             }
-            ShuttingDown => "The member is stopping and accepts no new calls.",
-            DroppedLate => "The deadline passed before the command was proposed, so the member dropped it.",
+            ShuttingDown => "The node is stopping and accepts no new calls.",
+            DroppedLate => "The deadline passed before the command was proposed, so the node dropped it.",
             TimedOut => "The deadline passed after the command was proposed. It may still take effect.",
-            OutcomeUnknown => "The command was proposed, but the member does not know its outcome.",
+            OutcomeUnknown => "The command was proposed, but the node does not know its outcome.",
             WrongIdentity => {
-                "The cluster, node or disk identity is not the expected one. Or the client has refused the member's certificate."
+                "The cluster, node or disk identity is not the expected one. Or the client has refused the node's certificate."
             }
             Unsupported => {
-                "The member does not support the call, or not under the active rules version. Or it lacks rows of the usage record: ask another member."
+                "The node does not support the call, or not under the active rules version. Or it lacks rows of the usage record: ask another node."
             }
-            NodeFailed => "The member is stopping after a fatal error.",
+            NodeFailed => "The node is stopping after a fatal error.",
         }
     }
 
@@ -243,7 +243,7 @@ impl fmt::Display for ErrorReason {
     }
 }
 
-/// The text is not a known reason. A newer member may have sent it.
+/// The text is not a known reason. A newer node may have sent it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("is {0:?}, which is not a known reason")]
 pub struct UnknownReason(pub String);

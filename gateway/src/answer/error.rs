@@ -30,7 +30,7 @@ pub(crate) const EXPIRED: &str = "the credential has expired; ask for a new one"
 pub(crate) const FROZEN: &str = "such requests are frozen for you, by an operator or after a breach of the plan; an operator has to lift \
                       the freeze, and waiting does not help";
 
-/// The error code for programs. docs/guides/clients.md lists all codes. An error that the gateway itself must recognise
+/// The error code for programs. docs/reference/llm-api.md lists all codes. An error that the gateway itself must recognise
 /// has a variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ErrorCode {

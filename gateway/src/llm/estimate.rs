@@ -1,7 +1,7 @@
 //! Estimates how many tokens a request may take.
 //!
 //! The estimate of the prompt depends on its length, that of the completion on the limit that the request names. An estimate
-//! only decides how much is held while the request runs; the charge is what the provider counted. docs/guides/gateway.md has the
+//! only decides how much is held while the request runs; the charge is what the provider counted. docs/reference/forwarding.md has the
 //! measurements behind these constants.
 
 use std::fmt::Write;

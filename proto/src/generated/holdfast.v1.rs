@@ -10674,7 +10674,7 @@ pub mod shard_answer {
         Refused(super::Failure),
     }
 }
-/// The signed certificate of a shard. docs/concepts/emergency.md defines the signed bytes.
+/// The signed certificate of a shard. node/README.md defines the signed bytes.
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardCertificate {

@@ -1,5 +1,5 @@
 //! Tokens of a company's identity provider (OpenID Connect, JWT) as credentials. Nodes and gateways have the same [`Settings`], and
-//! each verifies tokens by itself. docs/guides/sign-in.md has the rules.
+//! each verifies tokens by itself. docs/reference/access.md has the rules.
 //!
 //! A [`Verifier`] turns a token into a [`Person`]. The crate `jsonwebtoken` checks signature, algorithm, issuer, audience and time.
 //!

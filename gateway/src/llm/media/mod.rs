@@ -2,7 +2,7 @@
 //!
 //! Depending on the model, providers bill these by tokens or by *pieces*: images, pixels, characters, seconds or
 //! searches. So a request is measured in both ways, and the price of its model decides which of the numbers count.
-//! docs/guides/prices.md lists the assumptions.
+//! docs/reference/costs.md lists the assumptions.
 
 mod multipart;
 mod request;

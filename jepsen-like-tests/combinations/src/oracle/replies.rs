@@ -7,7 +7,7 @@ use crate::case::requests::Behaviour;
 use crate::case::setup::Unit;
 use crate::history::{Answer, ErrorReply, Reply};
 
-/// The errors in docs/guides/clients.md that a case can cause.
+/// The errors in docs/reference/llm-api.md that a case can cause.
 const DOCUMENTED: [(u16, &str); 16] = [
     (400, "invalid_request"),
     (400, "ambiguous_model"),

@@ -15,7 +15,7 @@ use crate::case::names::Caller;
 use crate::case::setup::{Limit, OnUnavailable, Scope};
 use crate::history::DoneAct;
 
-// The bounds in "When a change applies" of docs/guides/gateway.md.
+// The bounds in "When a change applies" of docs/reference/forwarding.md.
 const PLAN_KNOWN_WITHIN: Duration = Duration::from_secs(60);
 const KEY_KNOWN_WITHIN: Duration = Duration::from_secs(30);
 const FREEZE_KNOWN_WITHIN: Duration = Duration::from_secs(5 * 60);

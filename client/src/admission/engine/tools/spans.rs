@@ -9,7 +9,7 @@ use tracing::{Span, info_span};
 use crate::Unit;
 use crate::core::OperationEnd;
 
-/// The target of these spans. docs/guides/sdk.md promises it.
+/// The target of these spans. docs/guides/rust.md promises it.
 pub const TARGET: &str = "holdfast_client::spans";
 
 pub(crate) fn reserve(request: &Request) -> Span {
