@@ -1,6 +1,7 @@
 """A job with more workers than its team has slots waits for a provider's quota, on the first plan of `holdfast up`."""
 
 import contextlib
+import json
 import os
 import re
 import socket
@@ -60,6 +61,9 @@ class Server:
     def is_ready(self):
         return subprocess.run(["curl", "-sf", f"{self.url}/readyz"], capture_output=True).returncode == 0
 
+    def waiting(self):
+        return sum(rate["waiting"] for rate in json.loads(self.holdfast("top", "rates", "--json"))["rates"])
+
     def client(self, user, **options):
         key = self.holdfast("key", "create", user, "--tenant", "web", "--user", user).strip()
         return openai.OpenAI(base_url=f"{self.url}/v1", api_key=key, **options)
@@ -99,11 +103,15 @@ def test_a_job_that_waits_for_a_quota_loses_no_request_and_leaves_room_for_a_col
     job, colleague = server.client("job"), server.client("ada", max_retries=0)
     # A gateway learns of a new key and a new plan a moment later.
     until("the colleague's key works", lambda: not errors_of([chat(colleague, IDLE_MODEL, 100)]))
-    # The quota counts the maximum of each answer. These use up its burst.
-    assert not errors_of([chat(job, BUSY_MODEL, 100_000) for _ in range(8)])
+    # The quota stands still until the whole job is in line, however slowly a busy machine sends it.
+    server.holdfast("limit", "set", "openai-tokens", "1", "--burst", "800000", "--model", BUSY_MODEL)
+    # It counts the maximum of each answer. These leave less of its burst than one request of the job needs.
+    assert not errors_of([chat(job, BUSY_MODEL, 99_950) for _ in range(8)])
 
     with ThreadPoolExecutor(WORKERS) as workers:
         requests = [workers.submit(chat, job, BUSY_MODEL, JOB_TOKENS) for _ in range(WORKERS)]
+        until("the whole job waits", lambda: server.waiting() == WORKERS)
+        server.holdfast("limit", "unset", "openai-tokens", "--model", BUSY_MODEL)
         until("the line moves", lambda: sum(request.done() for request in requests) >= WORKERS // 10)
         colleagues = [chat(colleague, model, JOB_TOKENS) for model in [IDLE_MODEL, BUSY_MODEL]]
         overtaken = sum(not request.done() for request in requests)
