@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::logs::{check_json, check_text};
 use super::site::{NodePorts, Site, until_says};
 use crate::common::node::SOON;
+use crate::common::stalls::check_without_stall;
 
 /// Each call that only admins may make, with its event and who makes it in the test below.
 const ACTS: [(&str, &str, &str); 10] = [
@@ -61,7 +62,13 @@ fn chat_server() -> (String, Receiver<String>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acts_have_names_and_removed_members_end_cleanly() {
+    // An act waits only a second for its event.
+    check_without_stall(make_all_acts);
+}
+
+fn make_all_acts() {
     let site = Site::new("test");
     let cert = site.sign(Role::Admin, "kim", Validity::days(1));
     let kim = ["--cacert", "ca.pem", "--cert", &cert];

@@ -64,11 +64,13 @@ fn follow_alerts(format: &str, field: &str, users: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_in_an_alert_raises_the_budget_in_google_chat() {
     follow_alerts("text", "/text", &["ada@example.com", "@here Zoë O'Brien https://a.internal"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_in_an_alert_raises_the_budget_in_slack() {
     let long = format!("{}@example.com", "a".repeat(240));
     follow_alerts("slack", "/blocks/0/text/text", &["Zoë O'Brien", &long]);

@@ -10,6 +10,7 @@ use super::logs::{check_json, check_text};
 use super::site::{NodePorts, Process, Site, until_says};
 use crate::common::http::{Reply, send_once};
 use crate::common::node::{self, SOON};
+use crate::common::stalls::check_without_stall;
 
 const PLAN: &str = "schema: admissionBudget.v1\nroutes:\n  - name: chat.generate\nlimits:\n  \
                     tokens: { scope: tenant, unit: tokens, period: { limit: 100000, every: 1h } }\n";
@@ -32,19 +33,21 @@ const COMMANDS: [&str; 9] = [
 /// Checks that commands fail with this reason and these words, and say nothing of a quorum.
 fn refused(site: &Site, at: &str, caller: &[&str], commands: &[&str], reason: &str, says: &str) {
     for command in commands {
-        let answer = site.run(at, caller, command);
-        let said = answer.stderr + &answer.stdout;
-        // A port may end a connection without TLS before its words are read. A change then cannot be certain of its outcome.
-        if answer.code == 5 && says == holdfast_tls::NO_TLS && said.contains(says) {
-            continue;
-        }
-        assert!(said.contains(reason) && said.contains(says), "{command}, {says}: {said}");
-        let is_misleading = ["QUORUM", "UNREACHABLE", "half of"].iter().any(|word| said.contains(word));
-        assert!(
-            !is_misleading && [1, 3].contains(&answer.code),
-            "{command}, {says}: {}: {said}",
-            answer.code
-        );
+        check_without_stall(|| {
+            let answer = site.run(at, caller, command);
+            let said = answer.stderr + &answer.stdout;
+            // A port may end a connection without TLS before its words are read. A change then cannot be certain of its outcome.
+            if answer.code == 5 && says == holdfast_tls::NO_TLS && said.contains(says) {
+                return;
+            }
+            assert!(said.contains(reason) && said.contains(says), "{command}, {says}: {said}");
+            let is_misleading = ["QUORUM", "UNREACHABLE", "half of"].iter().any(|word| said.contains(word));
+            assert!(
+                !is_misleading && [1, 3].contains(&answer.code),
+                "{command}, {says}: {}: {said}",
+                answer.code
+            );
+        });
     }
 }
 
@@ -101,7 +104,28 @@ fn client(site: &Site, endpoints: &[&str], cert: &str) -> Client {
     builder.deadline(SOON).connect_lazy().unwrap()
 }
 
+/// A follower waits for a key that it does not know, and each node delays its refusals after many wrong keys.
 #[test]
+#[ignore = "slow"]
+fn a_wrong_key_is_named_by_every_node_however_often_it_is_tried() {
+    let site = Site::new("test");
+    let cert = site.sign(Role::Admin, "kim", Validity::days(1));
+    let node_ports = [1, 2, 3].map(NodePorts::new);
+    let _nodes =
+        node_ports.each_ref().map(|ports| site.node(ports, &node_ports.each_ref(), &["--bootstrap"]));
+    std::thread::scope(|scope| {
+        for ports in &node_ports {
+            scope.spawn(|| {
+                site.done(&ports.client, &["--cacert", "ca.pem", "--cert", &cert], "key list");
+                let wrong = ["--cacert", "ca.pem", "--token", "hf_wrong_1"];
+                refused(&site, &ports.client, &wrong, &[COMMANDS[5]; 20], "UNAUTHENTICATED", "is not valid");
+            });
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_refusal_is_no_lost_quorum() {
     let site = Site::new("test");
     let sign = |role, name| site.sign(role, name, Validity::days(1));

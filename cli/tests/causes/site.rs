@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use holdfast_ports::HeldPort;
@@ -11,7 +11,7 @@ use holdfast_tls::authority::{Authority, Validity};
 use tempfile::TempDir;
 
 use crate::common::node::eventually;
-use crate::common::{Answer, program};
+use crate::common::{Answer, LONG_DEADLINE, program};
 
 /// A folder with an authority, configurations, data and logs.
 pub struct Site {
@@ -94,7 +94,7 @@ impl Site {
         let config = format!(
             "cluster_id = \"test\"\nnode_id = {id}\ndata_dir = \"node-{id}\"\nmembers = [{members}]\n\
              client = {{ listen = {client:?} }}\npeer = {{ listen = {peer:?} }}\nhttp = {{ listen = {http:?} }}\n\
-             raft = {{ heartbeat_ms = 100, election_ms_min = 500, election_ms_max = 1000 }}\n\
+             raft = {{ heartbeat_ms = 400, election_ms_min = 2000, election_ms_max = 3000 }}\n\
              access = {{ mode = \"closed\" }}\ntls = {{ {} }}\n",
             self.tls(Role::Node, &id.to_string())
         );
@@ -120,15 +120,22 @@ impl Site {
 
     /// Runs the program at these endpoints. `caller` has the flags that say who calls.
     pub fn run(&self, endpoints: &str, caller: &[&str], command: &str) -> Answer {
+        Answer::of(self.command(endpoints, caller, command).output().unwrap())
+    }
+
+    fn command(&self, endpoints: &str, caller: &[&str], command: &str) -> Command {
         let mut running = program();
         running.current_dir(self.path()).args(["--endpoints", endpoints]).args(caller);
-        Answer::of(running.args(command.split_whitespace()).stdin(Stdio::null()).output().unwrap())
+        running.args(command.split_whitespace()).stdin(Stdio::null());
+        running
     }
 
     /// As [`Site::run`], until it succeeds: the cluster may still elect a leader. Returns the output.
     pub fn done(&self, endpoints: &str, caller: &[&str], command: &str) -> String {
         eventually(command, || {
-            let answer = self.run(endpoints, caller, command);
+            // An act whose call has timed out may have no event, even if it is repeated.
+            let output = self.command(endpoints, caller, command).envs([LONG_DEADLINE]).output();
+            let answer = Answer::of(output.unwrap());
             if answer.code == 0 { Ok(answer.stdout) } else { Err(answer.stderr) }
         })
     }

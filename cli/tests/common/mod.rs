@@ -2,16 +2,21 @@
 
 pub mod http;
 pub mod node;
+pub mod stalls;
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, ChildStderr, ChildStdin, Command, Output, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 /// How long a test waits before it fails. Long enough for elections on a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The deadline of a command that must succeed. The default of 5 s is too short for a machine that stalls.
+pub const LONG_DEADLINE: (&str, &str) = ("HOLDFAST_DEADLINE", "30s");
 
 /// The program, without the `HOLDFAST_` variables of the tests' environment.
 pub fn program() -> Command {
@@ -56,6 +61,8 @@ pub struct Dev {
     child: Child,
     stdin: Option<ChildStdin>,
     stderr: BufReader<ChildStderr>,
+    /// Afterwards, tests expect commands to fail, and should not wait long for that.
+    has_lost_a_node: AtomicBool,
     pub ready: Value,
 }
 
@@ -98,7 +105,7 @@ impl Dev {
             child.wait().unwrap();
             return Err(format!("dev did not become ready: {line:?}\n{said}"));
         };
-        Ok(Dev { child, stdin, stderr, ready })
+        Ok(Dev { child, stdin, stderr, has_lost_a_node: AtomicBool::new(false), ready })
     }
 
     /// A field of a node in the ready line.
@@ -129,19 +136,23 @@ impl Dev {
 
     /// Runs the program against this cluster and returns its text output. The run must succeed.
     pub fn ask_text(&self, args: &[&str]) -> String {
-        let endpoint = self.node(1, "client");
-        let output = program().args(["--endpoints", &endpoint]).args(args).stdin(Stdio::null()).output();
-        let answer = Answer::of(output.unwrap());
+        let answer = Answer::of(self.command_at(1).args(args).output().unwrap());
         assert_eq!(answer.code, 0, "{}", answer.stderr);
         answer.stdout
     }
 
     /// As [`Dev::ask`], with one node as the only endpoint.
     pub fn ask_at(&self, at: usize, args: &[&str]) -> Answer {
-        let endpoint = self.node(at, "client");
-        let output =
-            program().args(["--endpoints", &endpoint, "--json"]).args(args).stdin(Stdio::null()).output();
-        Answer::of(output.unwrap())
+        Answer::of(self.command_at(at).arg("--json").args(args).output().unwrap())
+    }
+
+    fn command_at(&self, at: usize) -> Command {
+        let mut command = program();
+        command.args(["--endpoints", &self.node(at, "client")]).stdin(Stdio::null());
+        if !self.has_lost_a_node.load(Ordering::Relaxed) {
+            command.envs([LONG_DEADLINE]);
+        }
+        command
     }
 
     /// The next line of `dev` on standard error.
@@ -153,6 +164,7 @@ impl Dev {
 
     /// Kills a node with SIGKILL.
     pub fn kill_node(&self, at: usize) {
+        self.has_lost_a_node.store(true, Ordering::Relaxed);
         kill(&self.node(at, "pid"));
     }
 

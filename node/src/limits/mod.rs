@@ -204,8 +204,9 @@ pub const REFUSED_FREE: u32 = 10;
 /// The first pause before a refusal. Each further one is twice as long.
 pub const REFUSED_PAUSE_MIN: Duration = Duration::from_millis(10);
 
-/// The longest pause before a refusal: shorter than the usual deadlines, so that callers still learn why they are refused.
-pub const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The longest pause before a refusal: shorter than the second in which a client must open its stream, so that it still learns why it is
+/// refused.
+pub const REFUSED_PAUSE_MAX: Duration = Duration::from_millis(700);
 
 /// Most refusals that wait at a time: some kilobytes each.
 pub const REFUSED_PAUSES_MAX: usize = 1_024;

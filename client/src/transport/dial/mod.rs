@@ -304,7 +304,13 @@ impl Dialer {
         let began = Instant::now();
         let opening = async {
             let channel = self.channel().await.map_err(OpenError::Unreachable)?;
-            self.learn_members(channel.clone()).await;
+            // A member delays each refusal of a credential. A second refusal would come so late that it looks like silence.
+            if let Err(status) = self.learn_members(channel.clone()).await
+                && let Some(failure) = Failure::from_status(&status)
+                && failure.reason == ErrorReason::Unauthenticated
+            {
+                return Err(OpenError::Refused(failure));
+            }
             let first = if self.connecting.only_batch { Wire::Batch } else { Wire::Fast };
             let mut opened = self.open(first, channel.clone(), messages).await;
             let is_unimplemented = |status: &Status| status.code() == Code::Unimplemented;
@@ -356,7 +362,7 @@ impl Dialer {
         let began = Instant::now();
         let asking = async {
             let Ok(channel) = self.channel().await else { return };
-            self.list_members(channel).await;
+            self.list_members(channel).await.ok();
         };
         if tokio::time::timeout(self.connecting.timeout, asking).await.is_err() {
             self.forget_channel();
@@ -364,18 +370,22 @@ impl Dialer {
         }
     }
 
-    async fn learn_members(&self, channel: Channel) {
-        if let Some((list, directory)) = self.list_members(channel).await.zip(self.directory.upgrade()) {
+    async fn learn_members(&self, channel: Channel) -> Result<(), Status> {
+        let list = self.list_members(channel).await?;
+        if let Some(directory) = self.directory.upgrade() {
             directory.learn(list);
         }
+        Ok(())
     }
 
-    async fn list_members(&self, channel: Channel) -> Option<v1::ListMembersResponse> {
+    async fn list_members(&self, channel: Channel) -> Result<v1::ListMembersResponse, Status> {
         let began = Instant::now();
         match MembersClient::new(channel).list(self.request(v1::ListMembersRequest {})).await {
             Ok(list) => {
-                self.directory.upgrade()?.note_list(self, list.get_ref());
-                Some(list.into_inner())
+                if let Some(directory) = self.directory.upgrade() {
+                    directory.note_list(self, list.get_ref());
+                }
+                Ok(list.into_inner())
             }
             Err(status) => {
                 tracing::debug!(member = %self.address, status = %status_text(&status), "the member did not list the cluster");
@@ -383,7 +393,7 @@ impl Dialer {
                 if Failure::from_status(&status).is_none() {
                     self.note_failure(began);
                 }
-                None
+                Err(status)
             }
         }
     }

@@ -97,7 +97,7 @@ impl Dialer {
             grpc::connect_through(self.endpoint()?, self.connecting.tls.clone(), tunnel.pipe).await;
         let channel = connected.map_err(|error| self.read_connect_error(&error))?;
         // Wait for a real answer, since the machine of a hanging leader still accepts connections.
-        self.list_members(channel.clone()).await;
+        self.list_members(channel.clone()).await.ok();
         *lock(&self.connection) =
             Some(Connection { channel: channel.clone(), carrying: Some(tunnel.carrying) });
         self.connecting.tunnels.fetch_add(1, Ordering::Relaxed);

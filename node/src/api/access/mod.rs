@@ -240,6 +240,7 @@ impl Context {
             let tenant = authenticated.ok().and_then(|caller| caller.tenant().cloned());
             return Ok(AdmittedCall { caller: None, lacks_role, tenant });
         }
+        let began = std::time::Instant::now();
         // The credential may have been set just now, and this member may not have applied that change yet.
         if matches!(authenticated, Err(AuthenticationError::Unknown | AuthenticationError::Expired)) {
             authenticated = self.authenticate_or_wait(claim, rule).await?;
@@ -259,12 +260,12 @@ impl Context {
             Err(unproven) => unproven.into(),
         };
 
-        // Records the refusal. After a failed authentication, the answer may be delayed.
+        // Records the refusal. After a failed authentication, the answer may be delayed. The wait above counts as a part of that.
         let call =
             entry.map_or("an unknown call".to_owned(), |(service, call, _)| format!("{service}/{call}"));
         let pause = self.note_refused(claim, &call, &failure);
         if failure.reason == ErrorReason::Unauthenticated {
-            self.access.attempts.wait(pause).await;
+            self.access.attempts.wait(pause.saturating_sub(began.elapsed())).await;
         }
         Err(failure)
     }
