@@ -27,6 +27,9 @@ limits:
   pool: { scope: tenant, unit: requests, period: { limit: 100, every: lifetime } }
 ";
 
+/// The harness calls only the first leader, so a busy machine must not cause an election.
+const PATIENT_RAFT: &str = "[raft]\nheartbeat_ms = 500\nelection_ms_min = 4000\nelection_ms_max = 5000\n";
+
 const TENANT: &str = "acme";
 
 /// How long the harness waits for each step. Long, since the machine may be busy.
@@ -104,6 +107,9 @@ pub async fn run(options: &Options) -> Result<Outcome, CutOffError> {
     }
     let link_addresses: Vec<_> = links.iter().map(|link| link.address().to_owned()).collect();
     cluster.tell_clients(&link_addresses)?;
+    for node in cluster.ids() {
+        cluster.configure(node, PATIENT_RAFT.to_owned())?;
+    }
     for node in cluster.ids() {
         cluster.start(node)?;
     }

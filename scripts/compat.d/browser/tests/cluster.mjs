@@ -16,6 +16,9 @@ const { HOLDFAST_BIN, PLAN, WORK } = process.env;
 /** Long enough for a busy machine. */
 export const PATIENCE_MS = 60_000;
 
+/** For commands. Their default deadline of 5 s is too short for a machine that stalls. */
+const PATIENT = { HOLDFAST_DEADLINE: `${PATIENCE_MS}ms` };
+
 /** Repeats a check until it throws nothing, and gives its result. */
 export async function eventually(check) {
   for (const giveUp = Date.now() + PATIENCE_MS; ; await pause(100)) {
@@ -85,7 +88,7 @@ export async function startClosedCluster({ url, settings = "", identity, gateway
   };
   /** Runs a command as the first admin, and gives its JSON. */
   const holdfast = async (...options) => {
-    const env = { ...process.env, HOLDFAST_TOKEN: admin, HOLDFAST_ENDPOINTS: endpoints.join() };
+    const env = { ...process.env, ...PATIENT, HOLDFAST_TOKEN: admin, HOLDFAST_ENDPOINTS: endpoints.join() };
     return JSON.parse((await promisify(execFile)(HOLDFAST_BIN, ["--json", ...options], { env })).stdout);
   };
 
@@ -152,7 +155,8 @@ export async function startUp(variables, ...flags) {
   const ended = once(child, "exit");
   const stop = () => (child.stdin.end(), ended);
   const said = () => readFileSync(log, "utf8");
-  const holdfast = async (...options) => JSON.parse((await promisify(execFile)(HOLDFAST_BIN, ["--json", ...options], { env })).stdout);
+  const holdfast = async (...options) =>
+    JSON.parse((await promisify(execFile)(HOLDFAST_BIN, ["--json", ...options], { env: { ...env, ...PATIENT } })).stdout);
   const newLink = async () => (await holdfast("console")).link;
   const giveUp = setTimeout(stop, PATIENCE_MS).unref();
   for await (const line of createInterface(child.stdout)) {
