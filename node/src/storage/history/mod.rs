@@ -3,7 +3,7 @@
 //! It is written only under rules versions before the usage record. From then on it is an archive, which is removed when its newest
 //! record is too old.
 //!
-//! The index is stored in sled, which may lose or damage data (DEPENDENCIES.md has figures). So the index never holds the
+//! The index is stored in sled, which may lose or damage data. So the index never holds the
 //! only copy of important data, and no decision uses it. Its own thread writes it after apply. An error, a panic or a full queue
 //! may lose history, but never stops the node. The index always knows from which revision on it is complete.
 //!

@@ -137,7 +137,7 @@ def test_the_guide_works_as_written(reader: Reader, framework: str, language: st
     assert paid.headers["x-ratelimit-remaining-credits"] == "970"
     listing = "holdfast usage list --tenant beta --where tokens=3"
     until("the request is listed", lambda: ULID.search(reader.run(listing)), PATIENCE_S)
-    refund = re.findall(r"`(holdfast usage reverse .*?)`", PAGE)[0]
+    refund = re.findall(r"`(holdfast usage refund .*?)`", PAGE)[0]
     reader.run(refund.replace("ID", ULID.findall(reader.run(listing))[0]))
     reader.wait_for_settlements("beta")
     assert reader.call("beta-secret", "GET", "/billing").json()["remaining"] == 1000
