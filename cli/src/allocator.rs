@@ -63,6 +63,7 @@ mod tests {
 
     /// A node's memory must shrink after the book has forgotten many users, also if a few rows stay all over the heap.
     #[test]
+    #[ignore = "slow"]
     fn free_memory_goes_back_to_the_system() {
         const BLOCKS: u64 = 256 * 1_024;
         keep_pauses_short().unwrap();

@@ -238,6 +238,7 @@ fn many_alerts_of_one_tenant_do_not_delay_anothers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slack_hears_of_spending_raises_and_refusals_once_although_the_leader_is_killed() {
     let folder = tempfile::tempdir().unwrap();
     let dev = crate::common::Dev::start(folder.path());

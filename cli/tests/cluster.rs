@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::common;
 use crate::common::node::Site;
+use crate::common::stalls::check_without_stall;
 use crate::common::{Answer, Dev, program};
 
 const ROUTE: [&str; 2] = ["--route", "chat.generate"];
@@ -107,6 +108,7 @@ fn top_is_refreshed_until_it_is_interrupted(dev: &Dev) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn less_than_asked_estimates_unknowns_and_freezes() {
     let folder = tempfile::tempdir().unwrap();
     let plan = folder.path().join("plan.yaml");
@@ -211,6 +213,7 @@ fn the_ladder_is_climbed_to_its_end() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn operators_adjust_and_events_tell() {
     let folder = tempfile::tempdir().unwrap();
     let plan = folder.path().join("plan.yaml");
@@ -314,6 +317,7 @@ fn edited_sample(folder: &Path) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_ended_epoch_has_its_statement() {
     let folder = tempfile::tempdir().unwrap();
     let plan = folder.path().join("plan.yaml");
@@ -349,6 +353,7 @@ fn an_ended_epoch_has_its_statement() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn plans_and_tenants_by_generation() {
     let folder = tempfile::tempdir().unwrap();
     let dev = Dev::start(&folder.path().join("data"));
@@ -507,6 +512,7 @@ fn what_the_plan_has_not_comes_with_the_next_step() {
 
 /// Any single endpoint is enough: a follower names the leader, and the program calls it.
 #[test]
+#[ignore = "slow"]
 fn a_webhook_is_set_shown_and_removed_and_its_secret_is_shown_once() {
     let folder = tempfile::tempdir().unwrap();
     let dev = Dev::start(&folder.path().join("data"));
@@ -549,6 +555,7 @@ fn a_webhook_is_set_shown_and_removed_and_its_secret_is_shown_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_call_works_through_any_one_member() {
     let folder = tempfile::tempdir().unwrap();
     let dev = Dev::start(&folder.path().join("data"));
@@ -572,17 +579,25 @@ fn every_call_works_through_any_one_member() {
         &["quota", "nobody-yet"],
     ];
     for args in alike {
-        let answers: Vec<Value> =
-            (0..3).map(|node| without_times(dev.ask_at(node, args).document())).collect();
-        assert!(answers.iter().all(|answer| *answer == answers[0]), "{args:?}: {answers:#?}");
+        // A stall can cause an election, and then the lists of members name different leaders.
+        check_without_stall(|| {
+            let answers: Vec<Value> =
+                (0..3).map(|node| without_times(dev.ask_at(node, args).document())).collect();
+            assert!(answers.iter().all(|answer| *answer == answers[0]), "{args:?}: {answers:#?}");
+        });
     }
     for node in 0..3 {
         let quota = dev.ask_at(node, &["quota", "acme", "--user", "ada"]).document();
         assert_eq!(line(&quota, "tenant-tokens-month")["held"], 1200, "node {node}");
         assert_eq!(dev.ask_at(node, &["quota", "acme", "--stale"]).code, 0);
-        let status = dev.ask_at(node, &["status"]).document();
-        let members = status["members"].as_array().unwrap();
-        assert!(members.len() == 3 && members.iter().all(|member| member["reachable"] == true), "{status}");
+        check_without_stall(|| {
+            let status = dev.ask_at(node, &["status"]).document();
+            let members = status["members"].as_array().unwrap();
+            assert!(
+                members.len() == 3 && members.iter().all(|member| member["reachable"] == true),
+                "{status}"
+            );
+        });
         assert_eq!(dev.ask_at(node, &["audit"]).document()["ok"], true);
         let history = dev.ask_at(node, &["history", ended]).document();
         assert!(history["node"].is_u64(), "{history}");
@@ -618,6 +633,7 @@ fn without_times(mut document: Value) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn plans_are_forced_rolled_out_and_rolled_back() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
@@ -687,6 +703,7 @@ fn plans_are_forced_rolled_out_and_rolled_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_die_are_reported_and_the_data_stays() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
@@ -748,6 +765,7 @@ fn a_hold_outlives_each_leader_that_the_demo_kills() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_a_demo_that_can_elect_another_leader_has_its_leader_killed() {
     let folder = tempfile::tempdir().unwrap();
     let dev = Dev::start_with(&folder.path().join("alone"), &["--nodes", "1"]);

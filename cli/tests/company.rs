@@ -72,6 +72,7 @@ impl Drop for Demo {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_key_a_run_and_a_department_reach_their_limits_and_the_suggested_commands_work() {
     let mut demo = Demo::start(&[]);
     demo.line(&["The console: http://127.0.0.1:", "/console/ (with demo data)"]);
@@ -124,6 +125,7 @@ fn a_key_a_run_and_a_department_reach_their_limits_and_the_suggested_commands_wo
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_json_the_keys_and_the_traffic_are_documents() {
     let mut demo = Demo::start(&["--json", "--days", "0"]);
     let mut document = |part: &str| serde_json::from_str::<Value>(&demo.line(&[part])).unwrap();

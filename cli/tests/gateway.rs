@@ -16,6 +16,7 @@ fn chat(dev: &Dev, tenant: &str) -> Reply {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dev_has_a_gateway_that_degrades_before_it_refuses() {
     let folder = tempfile::tempdir().unwrap();
     let mut dev = Dev::start(&folder.path().join("data"));

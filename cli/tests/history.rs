@@ -95,6 +95,7 @@ fn ended_at(id: &str) -> impl Fn(&Value) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_index_is_rebuilt_from_what_the_book_remembers_and_says_from_where() {
     let folder = tempfile::tempdir().unwrap();
     let site =

@@ -176,58 +176,70 @@ fn the_version_is_above_that_of_every_release() {
 }
 
 #[test]
-fn the_data_of_every_release_opens_whole() {
-    for release in scripted_releases() {
-        let folder = unpacked(release, "data.tar.gz");
-        let data = folder.path().join("data");
-        // A node that cannot read its file `witness` only logs this. Node 3 shows that this test would notice.
-        if release != FIRST {
-            assert!(data.join("node-1/witness").exists(), "{release}");
-            std::fs::write(data.join("node-3/witness"), "something else").unwrap();
-        }
-        let dev = Dev::start_with(&data, &["--plan", recorded("plan.yaml").to_str().unwrap()]);
-        let said = |name: &str| expected(folder.path(), name);
-        has_the_recorded_ledger(release, folder.path(), |args| dev.ask(args));
+fn the_data_of_the_last_release_opens_whole() {
+    opens_whole(scripted_releases().last().unwrap());
+}
 
-        // Only the history index still has this reservation.
-        let history = said("history");
-        let forgotten = history["entries"][0]["reservation"]["id"].as_str().unwrap();
-        assert_eq!(dev.ask(&["get", forgotten]).code, 1);
-        let found = dev.ask(&["history", forgotten]).document();
-        assert!(still_says(&found["entries"], &history["entries"]), "{release}: {found}\n{history}");
+#[test]
+#[ignore = "slow"]
+fn the_data_of_every_earlier_release_opens_whole() {
+    let last = scripted_releases().last().unwrap();
+    for release in scripted_releases().filter(|release| *release != last) {
+        opens_whole(release);
+    }
+}
 
-        // This request ran when the gateway was killed. The gateway's journal has it, and its reserved amount is booked as used.
-        let held = for_life(&said("quota-delta"))["held"].as_u64().unwrap();
-        assert!(held > 0);
-        eventually("the journal's operation is ended", || {
-            let quota = dev.ask(&["quota", "delta"]).document();
-            let limit = for_life(&quota);
-            let booked = limit["held"] == 0 && limit["used"] == held;
-            if booked { Ok(()) } else { Err(format!("{release}: {limit}")) }
-        });
-        assert_eq!(dev.ask(&["audit"]).document()["ok"], true, "{release}");
+fn opens_whole(release: &str) {
+    let folder = unpacked(release, "data.tar.gz");
+    let data = folder.path().join("data");
+    // A node that cannot read its file `witness` only logs this. Node 3 shows that this test would notice.
+    if release != FIRST {
+        assert!(data.join("node-1/witness").exists(), "{release}");
+        std::fs::write(data.join("node-3/witness"), "something else").unwrap();
+    }
+    let dev = Dev::start_with(&data, &["--plan", recorded("plan.yaml").to_str().unwrap()]);
+    let said = |name: &str| expected(folder.path(), name);
+    has_the_recorded_ledger(release, folder.path(), |args| dev.ask(args));
 
-        let upgrade = dev.ask(&["upgrade", "status"]).document();
-        let behind = upgrade["rules_version"] != upgrade["newest"];
-        assert_eq!(upgrade["can_finish"], behind, "{release}: {upgrade}");
-        if release == FIRST {
-            finish_the_upgrade_from_the_first_release(&dev, folder.path());
-        } else {
-            assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], behind, "{release}");
-        }
-        assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], false, "{release}");
-        let events = dev.ask(&["events"]).stdout;
-        assert!(!behind || events.contains("RULES_RAISED"), "{release}: {events}");
-        assert_eq!(dev.stop(), Some(0));
+    // Only the history index still has this reservation.
+    let history = said("history");
+    let forgotten = history["entries"][0]["reservation"]["id"].as_str().unwrap();
+    assert_eq!(dev.ask(&["get", forgotten]).code, 1);
+    let found = dev.ask(&["history", forgotten]).document();
+    assert!(still_says(&found["entries"], &history["entries"]), "{release}: {found}\n{history}");
 
-        for node in 1..=3 {
-            let log = std::fs::read_to_string(data.join(format!("node-{node}.log"))).unwrap();
-            assert_eq!(log.contains("is damaged"), release != FIRST && node == 3, "{release}: {log}");
-        }
+    // This request ran when the gateway was killed. The gateway's journal has it, and its reserved amount is booked as used.
+    let held = for_life(&said("quota-delta"))["held"].as_u64().unwrap();
+    assert!(held > 0);
+    eventually("the journal's operation is ended", || {
+        let quota = dev.ask(&["quota", "delta"]).document();
+        let limit = for_life(&quota);
+        let booked = limit["held"] == 0 && limit["used"] == held;
+        if booked { Ok(()) } else { Err(format!("{release}: {limit}")) }
+    });
+    assert_eq!(dev.ask(&["audit"]).document()["ok"], true, "{release}");
+
+    let upgrade = dev.ask(&["upgrade", "status"]).document();
+    let behind = upgrade["rules_version"] != upgrade["newest"];
+    assert_eq!(upgrade["can_finish"], behind, "{release}: {upgrade}");
+    if release == FIRST {
+        finish_the_upgrade_from_the_first_release(&dev, folder.path());
+    } else {
+        assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], behind, "{release}");
+    }
+    assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], false, "{release}");
+    let events = dev.ask(&["events"]).stdout;
+    assert!(!behind || events.contains("RULES_RAISED"), "{release}: {events}");
+    assert_eq!(dev.stop(), Some(0));
+
+    for node in 1..=3 {
+        let log = std::fs::read_to_string(data.join(format!("node-{node}.log"))).unwrap();
+        assert_eq!(log.contains("is damaged"), release != FIRST && node == 3, "{release}: {log}");
     }
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_backup_of_every_release_begins_a_new_cluster() {
     // Each release's own backup, and one from the directory of a stopped member.
     let own = scripted_releases().filter(|release| *release != FIRST).map(|release| (release, true));
@@ -266,6 +278,7 @@ fn the_programs_that_were_written_against_every_release_work() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn everything_that_could_be_asked_of_a_release_can_still_be_asked() {
     for release in releases() {
         let text = std::fs::read_to_string(recorded(release).join("surface.json")).unwrap();

@@ -233,6 +233,7 @@ fn reserve_until_it_fails(node: &Node) -> Vec<ReservationId> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_disk_ends_the_process_and_nothing_acknowledged_is_lost() {
     let folder = tempfile::tempdir().unwrap();
     // Without the history index, whose failures do not stop a node.

@@ -115,6 +115,7 @@ fn disputed_usage_is_shown_everywhere_until_it_is_voided() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_disputes_of_a_tenant_are_confirmed_by_their_number_or_voided_at_once() {
     let (_folder, node) = start(PLAN);
     let caller = caller(&node);

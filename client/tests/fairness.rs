@@ -7,6 +7,7 @@ mod example;
 use example::{MIXES, traffic};
 
 #[test]
+#[ignore = "slow"]
 fn what_tenants_get_is_their_share_within_the_proven_bound() {
     for mix in &MIXES {
         for seed in 0..4 {

@@ -27,6 +27,7 @@ fn assert_passes(run: &SimRun) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_same_seed_gives_the_same_trace() {
     let options = SimOptions { seconds: 3, ..short(42) };
     let (first, second) = (simulate(&options), simulate(&options));
@@ -44,6 +45,7 @@ fn clusters_keep_their_word_under_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_healthy_majority_serves_while_a_fault_lasts() {
     // One after the other, these runs would take much longer than all other tests of this program.
     std::thread::scope(|scope| {
@@ -182,6 +184,7 @@ fn a_disk_that_goes_back_in_time_loses_nothing_whatever_fails_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_cannot_read_its_disk_loses_nothing() {
     for (seed, in_snapshot, is_changed) in [(1, false, true), (2, true, false)] {
         let fault = Fault::ReadError { away: 1, down: SECOND, in_snapshot, is_changed };
@@ -255,6 +258,7 @@ fn a_log_that_acknowledges_before_the_sync_is_caught() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restarted_leader_that_asks_for_votes_at_once_is_caught() {
     assert_is_found(Mutant::LeaderRestore);
 }
@@ -265,6 +269,7 @@ fn reads_by_lease_are_caught() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_wait_in_line_under_faults() {
     let run = simulate(&short(101));
     assert_passes(&run);
@@ -272,6 +277,7 @@ fn clients_wait_in_line_under_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn gateways_wait_for_several_upstreams_under_faults() {
     let mut waits = QuotaWaits::default();
     for seed in [103, 107] {

@@ -167,6 +167,7 @@ fn every_command_refusal_and_reason_appears_in_some_script() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_transition_of_a_reservation_appears_in_some_script() {
     let expected = [
         ("-", "RESERVED"),

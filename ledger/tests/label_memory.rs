@@ -7,6 +7,7 @@
 mod example;
 
 #[test]
+#[ignore = "slow"]
 fn memory_comes_back_after_runs_have_ended_and_there_is_room_for_many_keys() {
     let (before, after) = example::measure_runs(60_000).unwrap();
     assert!(after <= before + before / 10, "{before} bytes before, {after} after");

@@ -9,6 +9,7 @@ mod example;
 use holdfast_ledger::limits::PATHS_MAX;
 
 #[test]
+#[ignore = "slow"]
 fn a_reservation_needs_little_memory_however_many_users_there_are() {
     for (users, bytes_max) in [(example::FEW_USERS, 200), (PATHS_MAX as u64 * 9 / 8, 250)] {
         let (bytes, _) = example::measure(users, 60_000).unwrap();

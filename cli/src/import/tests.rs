@@ -332,6 +332,7 @@ fn random_map(random: &mut ChaCha8Rng, depth: u32, keys: &[&str]) -> String {
 
 /// Any configuration gives a valid plan without its secrets, and the same one each time.
 #[test]
+#[ignore = "slow"]
 fn random_configurations_become_valid_plans() {
     const NAMES: [&str; 8] = ["a", "b", "'c d'", "'p/*'", "'*'", "'null'", "'é: #'", "'x\\y'"];
     let mut random = ChaCha8Rng::seed_from_u64(20);

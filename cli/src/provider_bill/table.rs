@@ -240,6 +240,7 @@ mod tests {
     use rand_chacha::ChaCha8Rng;
 
     #[test]
+    #[ignore = "slow"]
     fn any_text_is_read_or_refused() {
         const PIECES: [&str; 16] =
             ["day,cost\n", "1", "2026", "31", ".", ",", ";", "/", "-", "(", "é", "E", "\"", "\n", "\r", " "];

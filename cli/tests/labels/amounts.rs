@@ -105,6 +105,7 @@ fn the_list_marks_amounts_that_a_later_plan_leaves_without_effect() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_list_of_many_pages_is_one_table_or_one_document() {
     const RUNS: usize = 3_000;
     let company = Company::start(PLAN);

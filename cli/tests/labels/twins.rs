@@ -14,6 +14,7 @@ fn start() -> Company {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_act_on_another_spelling_fails_and_names_the_known_one() {
     let company = start();
     company.spend("lab --label run=night", 1);

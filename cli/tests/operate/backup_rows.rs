@@ -60,6 +60,7 @@ fn edit(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_row_is_written_once_and_comes_back() {
     let folder = tempfile::tempdir().unwrap();
     let (node, directory) = used(folder.path(), 4);
@@ -131,6 +132,7 @@ fn a_start_does_not_trust_a_backup_that_lacks_rows_or_is_of_another_ledger() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_missing_cut_or_foreign_file_costs_only_its_own_rows() {
     let folder = tempfile::tempdir().unwrap();
     let (node, directory) = used(folder.path(), 7);

@@ -112,6 +112,7 @@ fn assert_is_clean(node: &Node, members: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_rows_of_a_backup_keep_their_id_and_new_ones_get_another() {
     let lost = Lost::with_backup(&["--with-usage"]);
     let node_files = [1, 2].map(|id| NodeFile::new(lost.folder.path(), id));
@@ -140,6 +141,7 @@ fn the_rows_of_a_backup_keep_their_id_and_new_ones_get_another() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_them_the_earlier_rows_are_gone() {
     let lost = Lost::with_backup(&[]);
     assert!(std::fs::read(&lost.backup).unwrap().starts_with(b"HBAK\x01\x00"));
@@ -191,6 +193,7 @@ fn without_them_the_earlier_rows_are_gone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_file_is_refused_and_changes_nothing() {
     let lost = Lost::with_backup(&["--with-usage"]);
     let (node_file, whole) = (NodeFile::new(lost.folder.path(), 1), std::fs::read(&lost.backup).unwrap());

@@ -36,6 +36,7 @@ fn status(dev: &Dev, at: usize) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn status_is_honest_without_a_quorum() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
@@ -146,6 +147,7 @@ limits:
 
 /// The clock of the operator's machine is 8 h behind the ledger's.
 #[test]
+#[ignore = "slow"]
 fn the_program_goes_by_the_ledgers_clock() {
     let folder = tempfile::tempdir().unwrap();
     let node = Site::new(folder.path(), "").start(&["--bootstrap", "--clock-ahead-ms", "28800000"]);

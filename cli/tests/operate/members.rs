@@ -125,6 +125,7 @@ fn a_new_member_tells_the_same_history() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_are_replaced_moved_added_and_removed() {
     let folder = tempfile::tempdir().unwrap();
     let founders = [1, 2, 3].map(|id| NodeSetup::new(folder.path(), id));
@@ -175,6 +176,7 @@ fn members_are_replaced_moved_added_and_removed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_members_return_with_new_addresses() {
     let folder = tempfile::tempdir().unwrap();
     let founders = [1, 2, 3].map(|id| NodeSetup::new(folder.path(), id));

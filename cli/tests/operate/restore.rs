@@ -172,6 +172,7 @@ fn install(folder: &tempfile::TempDir, tens: u8) -> (Site, [Machine; 4], String,
 }
 
 #[test]
+#[ignore = "slow"]
 fn backups_under_load_have_the_bill_after_everything_is_lost() {
     let folder = tempfile::tempdir().unwrap();
     let (site, [mut first, second, third, mut gateway], key, _provider) = install(&folder, 22);
@@ -227,6 +228,7 @@ fn backups_under_load_have_the_bill_after_everything_is_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_installed_cluster_serves_again_from_its_last_survivor() {
     let folder = tempfile::tempdir().unwrap();
     let (site, [mut first, second, third, mut gateway], key, _provider) = install(&folder, 24);

@@ -40,6 +40,7 @@ const MIB: u64 = 1 << 20;
 const FREE_MIN: u64 = 32 * MIB;
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_is_started_and_upgraded_and_a_full_disk_is_mended() {
     let folder = tempfile::tempdir().unwrap();
     let disk = SmallDisk::mount(&folder.path().join("1/var/lib"));

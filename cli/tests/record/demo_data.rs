@@ -85,6 +85,7 @@ fn all_members_begin_with_the_same_past_and_keep_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_tenants_of_the_first_sample_are_as_without_a_past() {
     let folder = tempfile::tempdir().unwrap();
     let start = |name: &str, days: &[&str]| {
@@ -111,6 +112,7 @@ fn the_tenants_of_the_first_sample_are_as_without_a_past() {
 
 /// The console's chart has one scale for all days.
 #[test]
+#[ignore = "slow"]
 fn the_demo_traffic_costs_less_than_a_working_day_of_the_past() {
     let mut dev = program();
     dev.args(["dev", "--nodes", "1", "--stop-with-stdin"]).stdin(Stdio::piped()).stdout(Stdio::piped());

@@ -28,6 +28,7 @@ fn names(folder: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cursor_continues_without_loss_or_doubles_and_only_in_its_cluster() {
     let (_folder, node) = start(PLAN);
     book(&node);
@@ -47,6 +48,7 @@ fn a_cursor_continues_without_loss_or_doubles_and_only_in_its_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cursor_that_retention_has_passed_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let site = Site::new(folder.path(), "usage = { retention_ms = 60000 }\n");

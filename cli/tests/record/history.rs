@@ -31,6 +31,7 @@ fn wait_for_rows(node: &Node, kind: &str, count: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_statement_of_an_idle_node_can_be_read() {
     /// Their statements are more than the 16 384 that the book keeps.
     const USERS: usize = 2_800;

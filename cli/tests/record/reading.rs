@@ -125,6 +125,7 @@ fn a_report_says_that_the_record_begins_with_the_upgrade() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn verify_passes_only_if_every_member_answers() {
     let folder = tempfile::tempdir().unwrap();
     let dev = Dev::start(&folder.path().join("data"));

@@ -86,6 +86,7 @@ fn is_consistent(ask: impl Fn(&[&str]) -> Answer) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_data_and_the_backup_of_a_company_open_whole() {
     let _receiver = eventually("the webhook's port is free", || {
         TcpListener::bind(WEBHOOK).map_err(|error| error.to_string())

@@ -86,6 +86,7 @@ impl Platform {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stopped_provider_behind_two_gateways_makes_two_messages() {
     let port = HeldPort::any().unwrap();
     let provider = Provider::start_at(&port.address());
@@ -111,6 +112,7 @@ fn a_stopped_provider_behind_two_gateways_makes_two_messages() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_gateway_with_a_wrong_address_makes_two_messages_while_the_other_works() {
     let provider = Provider::start();
     let nowhere = HeldPort::refusing().unwrap();

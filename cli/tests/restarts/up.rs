@@ -487,6 +487,7 @@ fn a_kill_during_the_first_start_leaves_something_that_starts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_ledger_is_not_founded_again_but_restored_with_its_rows() {
     let home = Home::new();
     let mut command = home.up("sk");

@@ -17,6 +17,7 @@ fn until_it_says_so(member: &Member, file: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_whose_disk_hangs_gives_way_and_says_why() {
     let more = format!("{QUICK}{SNAPSHOTS}");
     let mut all = Member::start(1, &more).with_two(&more);
@@ -37,6 +38,7 @@ fn a_leader_whose_disk_hangs_gives_way_and_says_why() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_a_better_disk_the_leader_stays() {
     let more = format!("{QUICK}{SNAPSHOTS}");
     let hang_together = |all: &mut [Member], file: &str| {

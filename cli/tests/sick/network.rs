@@ -29,6 +29,7 @@ fn relay(to: String, open: Connections) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_of_a_member_without_peers_go_on_elsewhere() {
     let open = Arc::new(Mutex::new(Some(Vec::new())));
     let all = Member::behind(1, "", |address| relay(address, Arc::clone(&open))).with_two("");

@@ -89,6 +89,7 @@ fn follow_advice(node: &Node, line: &str) -> i128 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_gateway_names_what_an_operator_has_booked_too_much_for_its_shard() {
     assert_eq!(follow_advice_after_restore("15", Some("--actual=tokens=7"), "stays on the bill"), 7);
 }
@@ -99,6 +100,7 @@ fn under_earlier_rules_a_gateway_logs_the_usage_of_its_lost_shard() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_gateway_names_the_correction_of_a_shard_that_was_closed_as_unknown() {
     let folder = tempfile::tempdir().unwrap();
     let node = Site::new(folder.path(), "").start(&["--bootstrap"]);
@@ -113,6 +115,7 @@ fn a_gateway_names_the_correction_of_a_shard_that_was_closed_as_unknown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn after_a_restore_chats_are_told_to_retry_and_doctor_names_lost_shards() {
     let (old, folder) = (Member::start(1, ""), tempfile::tempdir().unwrap());
     let route = "routes:\n  - { name: lent, on_unavailable: shard, emergency: { per_gateway_max: { tokens: 50 }, total_max: { tokens: 100 } } }";

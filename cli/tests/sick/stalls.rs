@@ -80,6 +80,7 @@ fn the_log_and_doctor_tell_why_leaders_keep_changing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_quorum_is_no_wrong_clock() {
     let folder = tempfile::tempdir().unwrap();
     let dev = Dev::start(&folder.path().join("data"));

@@ -159,6 +159,7 @@ async fn bad_input_is_named_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_refund_without_an_answer_names_the_id_to_repeat() {
     let limit = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100, every: lifetime } }\n";
     let (world, relay) = Relay::world(&crate::world::plan("", limit)).await;

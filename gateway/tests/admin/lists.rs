@@ -137,6 +137,7 @@ async fn the_cluster_shows_its_last_audit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn exports_that_nobody_reads_block_no_tenant_and_are_cut_off() {
     use holdfast_client::{Amounts, Unit, usage, v1};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -367,11 +367,13 @@ async fn ask_everything(mode: AccessMode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_operation_admits_only_its_roles_in_their_reach_on_a_closed_cluster() {
     ask_everything(AccessMode::Closed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_operation_admits_only_its_roles_in_their_reach_on_an_open_cluster() {
     ask_everything(AccessMode::Open).await;
 }

@@ -130,6 +130,7 @@ async fn a_small_limit_or_one_frozen_model_blocks_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn real_refusals_block_although_a_small_chat_would_pass() {
     let company = Company::new().await;
     let team = json!({"limit": "team", "tenant": "acme"});

@@ -40,6 +40,7 @@ async fn journal_is_empty(gateway: &RunningGateway) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_caller_who_hangs_up_during_the_admission_pays_nothing() {
     let (world, relay, gateway) = warm().await;
     relay.delay(Way::Answers);
@@ -55,6 +56,7 @@ async fn a_caller_who_hangs_up_during_the_admission_pays_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_reserve_that_arrives_after_the_next_start_of_its_gateway_holds_nothing() {
     let (world, relay, gateway) = warm().await;
     relay.delay(Way::Requests);

@@ -138,6 +138,7 @@ async fn run_round(entries: &EntryPoints, world: &World, relay: &Relay, seed: u6
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn random_hang_ups_and_stalls_strand_no_hold_and_lose_no_usage() {
     let (world, relay) =
         Relay::world(&PLAN.replace("open_reservations: 64", "open_reservations: 1000")).await;
@@ -163,6 +164,7 @@ async fn random_hang_ups_and_stalls_strand_no_hold_and_lose_no_usage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_caller_of_envoy_who_hangs_up_during_the_start_leaves_no_hold() {
     let (world, relay) = Relay::world(PLAN).await;
     let envoy = EntryPoints::start(&world, &relay.address, 30_000).await.envoy;

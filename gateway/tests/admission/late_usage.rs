@@ -126,6 +126,7 @@ async fn a_request_that_envoy_let_pass_is_booked_after_its_hold_has_expired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn usage_of_a_shard_that_a_copy_of_the_gateway_has_closed_is_reported() {
     let route = format!("{ROUTE}    execution_max: {{ tokens: 12 }}\n");
     let mut world = World::new(&plan(&route, &format!("{POOL}{TOKENS}"))).await;

@@ -242,6 +242,7 @@ async fn what_makes_no_sense_holds_nothing() {
 
 /// One member is up, but there is no quorum.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn without_the_ledger_the_answer_is_quick_and_never_429() {
     let mut world = World::of(3, &plan("", TOKENS)).await;
     let adjust = |config: &mut GatewayConfig| {

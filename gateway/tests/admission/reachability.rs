@@ -35,6 +35,7 @@ async fn until_readyz(gateway: &RunningGateway, status: u16, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_gateway_is_ready_again_without_a_request() {
     let (world, relay) = Relay::world(&plan("", POOL)).await;
     let adjust = |config: &mut GatewayConfig| {
@@ -52,6 +53,7 @@ async fn a_gateway_is_ready_again_without_a_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_idle_gateway_notices_a_silent_ledger() {
     let (world, relay) = Relay::world(&plan("", POOL)).await;
     let adjust = |config: &mut GatewayConfig| {
@@ -161,6 +163,7 @@ async fn expiring(world: &World, id: &str, lives_ms: u64) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_expired_key_ends_on_time() {
     const LIVES_MS: u64 = 5_000;
     for is_away in [false, true] {

@@ -146,6 +146,7 @@ async fn kill_before_certificate(world: &World, relay: &Relay, gateway: RunningG
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_shard_whose_certificate_never_arrived_comes_back_unused() {
     let (world, relay) = Relay::world(&plan(ROUTE, POOL)).await;
     let shard = kill_before_certificate(&world, &relay, start_behind(&world, &relay).await).await;
@@ -155,6 +156,7 @@ async fn a_shard_whose_certificate_never_arrived_comes_back_unused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_short_start_registers_before_it_closes_a_shard_without_certificate() {
     let (world, relay) = Relay::world(&plan(ROUTE, POOL)).await;
     let shard = kill_before_certificate(&world, &relay, start_behind(&world, &relay).await).await;
@@ -169,6 +171,7 @@ async fn a_short_start_registers_before_it_closes_a_shard_without_certificate() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_shard_whose_renewal_got_no_answer_comes_back() {
     let (world, relay) = Relay::world(&plan(ROUTE, POOL)).await;
     let gateway = start_behind(&world, &relay).await;

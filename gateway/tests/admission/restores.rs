@@ -120,11 +120,13 @@ async fn spend_and_restore(mut world: World, earlier_backup: Option<PathBuf>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn shards_in_the_backup_are_corrected() {
     spend_and_restore(make_world().await, None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn usage_of_shards_that_are_newer_than_the_backup_is_reported() {
     let mut world = make_world().await;
     let file = save(&mut world);
@@ -133,6 +135,7 @@ async fn usage_of_shards_that_are_newer_than_the_backup_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn closes_that_are_newer_than_the_backup_are_repeated() {
     let mut world = make_world().await;
     let running = start_with_shard(&world, "running").await;

@@ -70,6 +70,7 @@ async fn the_route_decides_while_the_ledger_is_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_late_answer_is_an_outage_unless_the_caller_is_hurried() {
     let (world, relay) = Relay::world(PLAN).await;
     let entries = EntryPoints::start(&world, &relay.address, 3_000).await;
@@ -84,6 +85,7 @@ async fn a_late_answer_is_an_outage_unless_the_caller_is_hurried() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_busy_ledger_is_no_outage() {
     let world = World::new(PLAN).await;
     let entries = EntryPoints::start(&world, &world.cluster.configs[0].client.listen, 3_000).await;

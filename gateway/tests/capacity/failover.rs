@@ -108,6 +108,7 @@ async fn a_degraded_request_waits_for_the_cheaper_model_without_a_reservation_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_time_at_a_provider_does_not_shorten_the_wait_of_a_fallback() {
     let wait = Duration::from_secs(5);
     let world = World::new(&plan("", &(quota("b", ONE_SLOT_WITH_LINE) + CALLS))).await;

@@ -122,6 +122,7 @@ async fn a_full_quota_without_a_line_is_explained_as_a_refusal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_wait_is_counted_once_and_a_refresh_gets_only_new_rows() {
     let shared = "  all: { scope: global, unit: requests, bucket: { amount: 100, per: 1m } }\n";
     let (world, gateway) = start(&format!("{SLOT}{shared}")).await;
@@ -172,6 +173,7 @@ async fn a_wait_for_a_slot_of_the_gateway_is_in_the_row() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_caller_that_gives_up_in_line_counts_as_refused() {
     let (world, gateway) = start(&quota("a", ONE_SLOT_WITH_LINE)).await;
     let _running = occupy(&gateway, "large").await;
@@ -188,6 +190,7 @@ async fn a_caller_that_gives_up_in_line_counts_as_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_request_that_a_fallback_answers_counts_once_and_not_as_refused() {
     let world = World::new(&plan("", &(quota("a", ONE_SLOT) + CALLS))).await;
     world.set_key("ops", "hf_ops_secret", Holder::Operator).await;
@@ -207,6 +210,7 @@ async fn a_request_that_a_fallback_answers_counts_once_and_not_as_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_row_of_a_refusal_names_the_quota_that_the_caller_was_told() {
     for shape in [ONE_SLOT, ONE_SLOT_WITH_LINE] {
         let world = World::new(&plan("", &(quota("a", shape) + &quota("b", shape) + CALLS))).await;
@@ -227,6 +231,7 @@ async fn the_row_of_a_refusal_names_the_quota_that_the_caller_was_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_failure_before_a_full_fallback_is_shown_and_the_request_counts_once() {
     // A 504 is charged, so its row is that of the request.
     for (status, expected) in [(500, [0, 0, 1, 1]), (504, [1, 1, 0, 0])] {

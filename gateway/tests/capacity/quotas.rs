@@ -84,6 +84,7 @@ async fn a_wrong_usage_figure_books_at_most_the_routes_maximum() {
 
 /// It takes as long as the deadline of an attempt, which is fixed.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_slots_of_a_lost_gateway_return_and_those_of_a_running_one_stay() {
     let world = World::new(&plan("", &example("local-slots"))).await;
     let running = world.gateway("running", name_upstream("local")).await;

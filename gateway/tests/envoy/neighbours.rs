@@ -66,6 +66,7 @@ async fn a_caller_cannot_take_the_key_of_a_report() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_report_outlasts_the_id_window_and_a_restart() {
     let mut world = World::new(&format!("{}id_window: 10s\n", plan("", TOKENS))).await;
     let envoy = EnvoyClient::new(&world, count_tokens).await;

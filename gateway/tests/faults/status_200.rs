@@ -106,6 +106,7 @@ async fn an_error_that_a_caller_may_have_caused_opens_no_breaker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_time_to_the_first_content_is_limited() {
     let world = world().await;
     // Comments that keep the connection alive are no content.

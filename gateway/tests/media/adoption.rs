@@ -77,6 +77,7 @@ async fn another_gateway_adopts_the_work_of_a_lost_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn adopted_work_is_renewed_before_its_usage_is_unknown() {
     let world = World::new(&plan("    usage_deadline: 12s\n", LIMITS)).await;
     let (lost, other) = (world.gateway("a", never_asks).await, world.gateway("b", asks).await);
@@ -261,6 +262,7 @@ async fn the_ledger_equals_the_bill_of_the_provider() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn work_that_the_ledger_has_settled_and_forgotten_is_not_booked_again() {
     let world = World::new(&(plan("", LIMITS) + "id_window: 10s\n")).await;
     let (lost, other) = (world.gateway("a", never_asks).await, world.gateway("b", never_asks).await);

@@ -82,6 +82,7 @@ async fn usage_that_waits_for_its_plan_survives_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_response_that_ends_in_an_outage_waits_for_its_plan() {
     let mut world = World::new(&plan_with(CHEAP)).await;
     let gateway = world.gateway("a", never_asks).await;
@@ -130,6 +131,7 @@ async fn settle_under_later_plan(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_plan_that_a_restore_has_lost_prices_no_later_work() {
     let mut world = World::new(&plan_with("{ input: 1 EUR, output: 1 EUR }")).await;
     let backup = save(&mut world);

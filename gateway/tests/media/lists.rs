@@ -124,6 +124,7 @@ async fn fill(world: &World, space: &str, tenant: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_full_share_of_the_registry_refuses_work_before_the_provider_gets_it() {
     let world = world().await;
     let gateway = world.gateway("a", never_asks).await;

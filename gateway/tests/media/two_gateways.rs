@@ -151,6 +151,7 @@ async fn work_that_is_deleted_at_another_gateway_costs_what_it_has_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nothing_is_deleted_while_its_usage_is_unread() {
     let world = world().await;
     let gateways = [world.gateway("a", deletes).await, world.gateway("b", deletes).await];

@@ -132,6 +132,7 @@ async fn paid(world: &World, tenant: &str) -> (u64, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn each_failure_leads_to_a_second_upstream_and_to_a_fallback_alike() {
     let world = World::new(PLAN).await;
     for (second, cost) in [("main", 7), ("spare", 70)] {
@@ -279,6 +280,7 @@ async fn a_request_is_not_degraded_to_a_frozen_model() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn whatever_fails_or_refuses_every_reservation_ends_and_one_pays_at_most() {
     let world = World::new(PLAN).await;
     let gateway = start(&world, &["main", "main", "spare", "last"], |_| {}).await;

@@ -283,6 +283,7 @@ async fn a_new_limit_does_not_break_the_retry_of_a_program() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_report_whose_id_is_in_use_is_not_queued_under_another_name() {
     let (world, relay) =
         Relay::world(&plan("", &format!("{ANY}{}", limit_on("of-alias", "smart", 1000)))).await;

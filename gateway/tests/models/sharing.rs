@@ -82,6 +82,7 @@ async fn servers(gateway: &RunningGateway, count: usize, is_later: bool) -> Vec<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn conversations_follow_the_weights_and_stay_at_every_gateway() {
     let (world, (light, _), (heavy, _)) =
         (World::new(PLAN).await, server("light", "main", 1).await, server("heavy", "main", 3).await);

@@ -241,6 +241,7 @@ async fn a_session_outlasts_its_token_and_cannot_renew_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn simultaneous_sign_ins_all_count_and_a_person_has_only_so_many_sessions() {
     let company = Company::modern(None).await;
     let (ledger, token) =

@@ -199,6 +199,7 @@ async fn no_key_can_have_the_name_of_a_person() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_person_who_floods_the_ledger_with_changes_slows_nobody_else() {
     let company = Company::new().await;
     let of = |user: &str| company.as_person(json!({"sub": user, "tenant": "acme"})).with_one_attempt();

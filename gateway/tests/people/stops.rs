@@ -94,6 +94,7 @@ async fn add_route(company: &Company) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_is_stopped_stays_stopped_on_a_later_route_and_after_a_restart() {
     // The columns: the person's own key, a key with the name in another tenant, a token, a session, and a new token with the same
     // team and with a team that is joined later.

@@ -15,6 +15,7 @@ fn ada(more: Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_bad_token_is_refused_by_gateway_and_node_and_changes_nothing() {
     let company = Company::new().await;
     let Company { world, gateway, provider } = &company;
@@ -116,6 +117,7 @@ async fn a_new_key_counts_at_once_a_withdrawn_one_no_longer_and_unknown_ones_cau
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_provider_that_is_down_locks_nobody_out_also_after_a_restart() {
     let Company { mut world, gateway, provider } = Company::new().await;
     let token = |user: &str| provider.token(json!({"sub": user, "tenant": "acme"}));

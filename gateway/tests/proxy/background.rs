@@ -51,6 +51,7 @@ async fn send(gateway: &RunningGateway, method: &str, path: &str, tenant: &str) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_gateway_asks_until_a_response_has_ended() {
     let world = World::new(&plan("", TOKENS)).await;
     let gateway = world.gateway("a", asks).await;

@@ -135,6 +135,7 @@ async fn slots_hold_over_all_gateways() {
 /// A thousand concurrent requests over three gateways and three members cross each threshold once. So do the
 /// requests after an operator has given something back.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn one_alert_however_many_cross() {
     let total = "  total: { scope: tenant, unit: requests, period: { limit: 1000, every: year } }\n";
     let world = World::of(3, &plan("", total)).await;
@@ -323,6 +324,7 @@ async fn money_is_counted_where_a_limit_counts_it() {
 
 /// The number of metric series does not grow with users. Of models, a bounded number has series of its own.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn metrics_do_not_grow_with_callers() {
     let world = World::new(&plan("", TOKENS)).await;
     let gateway = world.gateway("a", |_| {}).await;

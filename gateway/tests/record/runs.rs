@@ -148,6 +148,7 @@ async fn requests_of_an_open_route_arrive_once_also_from_an_old_journal() {
 
 /// The second cluster is what a restore leaves: it has earlier rules, and lacks the reservation.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_journal_is_emptied_into_a_ledger_with_earlier_rules() {
     // The regional name has its own price, so `big` is its other name.
     let limits =

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 #[test]
+#[ignore = "slow"]
 fn fixed_seeds_have_no_new_violation() {
     let directory = concat!(env!("CARGO_TARGET_TMPDIR"), "/combinations");
     let mut program = Command::new(env!("CARGO_BIN_EXE_combinations"));

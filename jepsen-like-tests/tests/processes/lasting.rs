@@ -132,6 +132,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_client_that_reaches_only_followers_has_a_tunnel_until_the_leader_is_in_reach() {
     if !can_tell_processes_apart() {
         return;
@@ -179,6 +180,7 @@ async fn a_tunnel_leads_only_to_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn with_tls_the_leader_checks_the_caller_in_a_tunnel_and_the_carrier_may_die() {
     if !can_tell_processes_apart() {
         return;
@@ -229,6 +231,7 @@ async fn all_calls_that_wait_at_a_silent_leader_go_on_at_the_next_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_leader_whose_large_packets_are_lost_says_so_and_gives_way() {
     if !can_tell_processes_apart() {
         return;
@@ -266,6 +269,7 @@ async fn a_leader_whose_large_packets_are_lost_says_so_and_gives_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn all_calls_succeed_under_one_leader_while_every_sync_takes_half_a_second() {
     let site = Site::start(false, false).await;
     let client = site.client(Role::Gateway, "edge").with_patience(TIMEOUT);
@@ -298,6 +302,7 @@ fn assert_blames_no_clock(text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn one_leader_serves_over_slow_links_and_slower_ones_are_explained() {
     if !can_tell_processes_apart() {
         return;

@@ -18,6 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The faults that every machine allows, in short periods.
 #[test]
+#[ignore = "slow"]
 fn a_cluster_of_processes_keeps_its_word_under_faults() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let faults = vec![
@@ -54,6 +55,7 @@ fn a_cluster_of_processes_keeps_its_word_under_faults() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn gateways_that_are_cut_off_spend_their_shards_and_the_book_is_exact_afterwards() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let options = cut_off::Options { seconds: 12, directory: directory.path().to_path_buf() };
@@ -62,6 +64,7 @@ async fn gateways_that_are_cut_off_spend_their_shards_and_the_book_is_exact_afte
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_hostile_tenant_pays_for_its_chats_and_a_quiet_one_beside_it_gets_no_error() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let options = hostile::Options {

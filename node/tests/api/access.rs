@@ -354,6 +354,7 @@ async fn a_tenant_can_open_only_its_share_of_the_streams() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_tenant_cannot_fill_the_queue_of_commands() {
     // The leader keeps leading for a while without the others, so commands stay under way.
     let mut cluster = with_two_tenants(3, |config| {

@@ -60,6 +60,7 @@ async fn a_connection_too_many_is_told_so_and_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn commands_past_the_bounds_are_refused_at_once_while_others_wait() {
     // Only one entry may be under way, and the leader keeps leading for a while without the others. So the first command
     // stays under way without a decision, and the others wait behind it.

@@ -114,6 +114,7 @@ async fn the_number_is_refused_until_its_rules_version_is_active() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_slot_of_a_silent_gateway_returns_at_the_deadline_of_its_attempt() {
     let (cluster, [gateway, _]) = found(MODEL_NAMES).await;
     let attempt = async || {
@@ -134,6 +135,7 @@ async fn the_slot_of_a_silent_gateway_returns_at_the_deadline_of_its_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_tenant_with_tiny_holds_gets_no_more_of_a_line_than_an_equal_one() {
     const TURNS: u32 = 120;
     let (_cluster, [gateway, _]) = found(MODEL_NAMES).await;

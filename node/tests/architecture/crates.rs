@@ -111,7 +111,8 @@ fn manifest(folder: &str) -> Table {
 fn a_crate_uses_only_the_crates_of_its_row() {
     for (folder, allowed) in ARROWS {
         let manifest = manifest(folder);
-        let dependencies = manifest["dependencies"].as_table().unwrap().keys();
+        let dependencies =
+            manifest.get("dependencies").into_iter().flat_map(|table| table.as_table().unwrap().keys());
         for own in dependencies.filter_map(|name| name.strip_prefix("holdfast-")) {
             assert!(allowed.contains(&own), "{folder} must not depend on holdfast-{own}");
         }

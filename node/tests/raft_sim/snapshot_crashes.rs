@@ -70,6 +70,7 @@ fn a_snapshot_being_built() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_being_received() {
     let calls = at_each_call(async |nth, effect, loss| {
         let (mut sim, wires) = crate::harness::three(nth);

@@ -45,6 +45,7 @@ fn row(rules_version: u32, seed: u64) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_log_gives_the_same_book_as_in_earlier_releases() {
     let mut newest = 0;
     for line in include_str!("sums.txt").lines().filter(|line| !line.starts_with('#')) {

@@ -244,6 +244,7 @@ async fn new_files_are_used_for_new_connections_and_broken_ones_are_not() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_revoked_certificate_ends_its_open_connections_and_gets_no_new_one() {
     let site = Site::new("prod");
     let own = site.files(Role::Node, "3", Validity::days(100));

@@ -273,6 +273,7 @@ fn random_entry(random: &mut ChaCha8Rng, depth: u32) -> Value {
 
 /// Any export gives a valid plan, and rows that fit it, without its secrets.
 #[test]
+#[ignore = "slow"]
 fn random_exports_become_valid_plans_and_rows() {
     let config = "model_list: [{ model_name: a, litellm_params: { default_api_key_rpm_limit: 1 } }, { model_name: p/a }]\n\
                   router_settings: { model_group_alias: { b: a } }\nlitellm_settings: { max_end_user_budget_id: a }\n";

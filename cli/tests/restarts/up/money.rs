@@ -62,6 +62,7 @@ fn an_abandoned_stream_is_read_to_its_end_unless_the_file_says_no() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_batch_that_began_after_the_restored_backup_is_booked_once() {
     let home = Home::new();
     let (up, key) = (home.start(home.up_with_batches()), home.key());

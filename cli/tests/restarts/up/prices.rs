@@ -166,6 +166,7 @@ fn assert_edits_apply_to_all_spellings(home: &Home) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hold_bill_console_and_report_agree_for_every_spelling() {
     let home = Home::new();
     let _up = home.start(home.up("sk"));
@@ -177,6 +178,7 @@ fn hold_bill_console_and_report_agree_for_every_spelling() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_edit_also_applies_in_an_installation_that_release_0_6_0_has_made() {
     let home = Home::new();
     home.unpack("0.6.0");

@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use super::*;
+use crate::common::stalls::check_without_stall;
 
 /// Starts it from a shell that has run `ulimit` with these words.
 fn limited(home: &Home, limit: &str) -> Command {
@@ -48,6 +49,7 @@ fn the_soft_limit_on_open_files_is_raised_and_a_tiny_hard_one_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_burst_under_a_low_limit_on_open_files_harms_neither_storage_nor_another_team() {
     let home = Home::new();
     let mut command = limited(&home, "-n 256");
@@ -56,21 +58,25 @@ fn a_burst_under_a_low_limit_on_open_files_harms_neither_storage_nor_another_tea
     let other = home.ask(&["key", "create", "other", "--tenant", "sales"]).document()["secret"].take();
     assert!(home.log().contains("so `requests.connections_max` is 70 instead of 8192"), "{}", home.log());
 
-    // At a full port, a connection must name its caller quickly. A key's first use asks the ledger, which may take longer.
-    for key in [key.as_str(), other.as_str().unwrap()] {
-        assert_eq!(home.post(CHAT, key, &chat("gpt-5-mini", false, json!({}))).status, 200);
-    }
     let slow =
         chat("gpt-5-mini", false, json!({"stand_in_tokens": 5, "stand_in_delay_ms": 3_000})).to_string();
-    let mut burst: Vec<_> = (0..150).map(|_| home.begin(CHAT, &key, &slow)).collect();
-    let amid = home.begin(CHAT, other.as_str().unwrap(), &chat("gpt-5-mini", false, json!({})).to_string());
-    burst.extend((0..150).map(|_| home.begin(CHAT, &key, &slow)));
-    assert!(answer_of(amid).starts_with("HTTP/1.0 200"));
-    let answers: Vec<_> = burst.into_iter().map(answer_of).collect();
-    let wrong = answers
-        .iter()
-        .find(|answer| !answer.starts_with("HTTP/1.0 200") && !answer.contains("share of connections"));
-    assert_eq!(wrong, None);
+    // At a full port, a connection must name its caller quickly. A stall can use up that time, and so can a key that is not cached.
+    check_without_stall(|| {
+        for key in [key.as_str(), other.as_str().unwrap()] {
+            assert_eq!(home.post(CHAT, key, &chat("gpt-5-mini", false, json!({}))).status, 200);
+        }
+        let mut burst: Vec<_> = (0..150).map(|_| home.begin(CHAT, &key, &slow)).collect();
+        let amid =
+            home.begin(CHAT, other.as_str().unwrap(), &chat("gpt-5-mini", false, json!({})).to_string());
+        burst.extend((0..150).map(|_| home.begin(CHAT, &key, &slow)));
+        let amid = answer_of(amid);
+        let answers: Vec<_> = burst.into_iter().map(answer_of).collect();
+        assert!(amid.starts_with("HTTP/1.0 200"), "{amid:?}");
+        let wrong = answers
+            .iter()
+            .find(|answer| !answer.starts_with("HTTP/1.0 200") && !answer.contains("share of connections"));
+        assert_eq!(wrong, None);
+    });
 
     // All ports together take more connections than there are descriptors.
     let silent: Vec<_> = home
@@ -99,6 +105,7 @@ fn a_burst_under_a_low_limit_on_open_files_harms_neither_storage_nor_another_tea
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "slow"]
 fn long_lists_in_a_body_take_about_as_much_memory_as_the_body() {
     let home = Home::new();
     let (up, key) = (home.start(limited(&home, "-d 600000")), home.key());

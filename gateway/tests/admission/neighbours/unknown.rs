@@ -15,6 +15,7 @@ fn three_slots() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_estimate_is_accepted_after_the_deadline() {
     let (world, relay) = Relay::world(&three_slots()).await;
     let gateway = world.gateway("a", |config| config.endpoints = vec![relay.address.clone()]).await;

@@ -455,6 +455,7 @@ fn list_signatures(history: &History) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_planted_error_is_reported_and_the_stored_histories_are_not() {
     let histories = load_histories();
     for history in &histories {

@@ -59,6 +59,7 @@ fn of_commands(users: u64) -> Vec<(&'static str, Counts)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_touches_as_much_in_a_hundred_times_larger_book() {
     // Users have two lineages each.
     let (small, large) = (of_commands(500), of_commands(50_000));

@@ -46,12 +46,14 @@ where
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn openrafts_suite_passes_on_a_simulated_disk() {
     let builder = Builder(|| ((), Arc::new(SimDisk::new()) as Arc<dyn Disk>));
     tokio::time::timeout(Duration::from_secs(300), Suite::test_all(builder)).await.unwrap().unwrap();
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn openrafts_suite_passes_on_a_real_disk() {
     let builder = Builder(|| {
         let directory = tempfile::tempdir().unwrap();

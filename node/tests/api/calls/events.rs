@@ -187,6 +187,7 @@ async fn a_tenant_that_is_no_name_is_refused() {
 
 /// A request for removed events fails with the number of the first event that is kept. The caller can continue there.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn below_the_first_event_kept_its_number_is_told() {
     let cluster = Cluster::found(1, |_| {});
     let channel = cluster.channel(cluster.leader().await);

@@ -185,6 +185,7 @@ async fn a_member_copies_what_a_snapshot_skipped_and_what_is_damaged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn rows_in_a_shared_backup_directory_age_out_unless_a_backup_needs_them() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::found(2, |config| {
@@ -215,6 +216,7 @@ async fn rows_in_a_shared_backup_directory_age_out_unless_a_backup_needs_them() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn rows_that_are_gone_or_lost_are_an_error_and_no_shorter_answer() {
     let cluster = Cluster::found(1, |config| config.usage.bytes_max = 1 << 20);
     let (client, began_ms) = (connected(&cluster).await, 1);

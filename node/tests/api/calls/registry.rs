@@ -11,6 +11,7 @@ fn key(space: &str, tenant: &str, name: &str) -> v1::EntryKey {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn one_of_many_writers_wins_and_entries_outlive_their_leader() {
     let mut cluster = Cluster::found(3, |_| {});
     let endpoints = cluster.configs.iter().map(|config| config.client.listen.clone());

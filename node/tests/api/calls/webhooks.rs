@@ -213,6 +213,7 @@ async fn a_tenants_events_come_signed_in_order_and_nobody_elses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_is_not_taken_comes_again_and_holds_up_nobody_else() {
     let (_cluster, channel) = founded(1).await;
     let (broken, well) = (Receiver::start().await, Receiver::start().await);

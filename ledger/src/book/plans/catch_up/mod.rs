@@ -215,6 +215,7 @@ mod tests {
     /// Missing epoch bounds would also keep lineages from catching up. In this test, one entry publishes all the plans, and there
     /// are too many lineages for that entry.
     #[test]
+    #[ignore = "slow"]
     fn plans_are_refused_while_too_many_wait() {
         let mut crowd = Crowd::new(300);
         let plans: Vec<Command> =

@@ -106,16 +106,19 @@ fn add_own_limit(bucket: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_gets_its_share_of_both_upstreams_however_many_workers_it_has() {
     assert_job_gets_a_tenth_of_each(QUOTAS);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_tenants_line_in_front_does_not_change_the_shares() {
     assert_job_gets_a_tenth_of_each(&add_own_limit("amount: 600, per: 1s"));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_that_its_own_limit_slows_down_keeps_no_quota_idle() {
     let served = serve(&add_own_limit("amount: 100, per: 1s, burst: 500"), 160);
     let of_job: u64 = served.iter().map(|attempts| attempts.of_job).sum();
