@@ -767,6 +767,12 @@ fn a_hold_outlives_each_leader_that_the_demo_kills() {
 #[test]
 #[ignore = "slow"]
 fn only_a_demo_that_can_elect_another_leader_has_its_leader_killed() {
+    let nobody = holdfast_ports::HeldPort::any().unwrap();
+    for options in [&[][..], &["--endpoints", &nobody.address(), "--deadline", "100ms"]] {
+        let answer = Answer::of(program().args(["dev", "kill-leader"]).args(options).output().unwrap());
+        assert!(answer.code != 0 && answer.stderr.contains("Start the demo"), "{}", answer.stderr);
+    }
+
     let folder = tempfile::tempdir().unwrap();
     let dev = Dev::start_with(&folder.path().join("alone"), &["--nodes", "1"]);
     let answer = dev.ask_at(0, &["dev", "kill-leader"]);

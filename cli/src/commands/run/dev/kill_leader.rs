@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::calls;
 use crate::dev::{Downtime, wait_until_ready};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Kind, Outcome};
 use crate::output;
 use crate::settings::Settings;
 
@@ -18,7 +18,15 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// With fewer voters, the others are no quorum.
 const VOTERS_MIN: usize = 3;
 
+const ADVICE_WITHOUT_DEMO: &str =
+    "Start the demo with `holdfast dev`, and run the `export` line that it prints.";
+
 pub async fn run(settings: &Settings) -> Outcome {
+    if settings.given_endpoints().is_none() {
+        return Err(
+            Failure::usage("dev kill-leader needs the endpoints of a demo").advise(ADVICE_WITHOUT_DEMO)
+        );
+    }
     let client = calls::client(settings)?;
     let report = |line: String| if settings.output.is_json() { Ok(()) } else { output::print(&line) };
 
@@ -51,6 +59,10 @@ pub async fn run(settings: &Settings) -> Outcome {
 /// The leader of a cluster that can elect another one.
 async fn find_leader(client: &Client) -> Outcome<v1::Member> {
     let explain = |error| calls::failure("dev kill-leader", error);
+    client.members().await.map_err(|error| match explain(error) {
+        failure if failure.kind == Kind::Unavailable => failure.advise(ADVICE_WITHOUT_DEMO),
+        failure => failure,
+    })?;
     // This read needs a leader, so it outlasts an election.
     client.plans().await.map_err(explain)?;
     let list = client.members().await.map_err(explain)?;
