@@ -63,6 +63,7 @@ def upgrade(what, cluster, helm, chart, options):
     cluster.settle()
     assert cluster.serving(GATEWAY) == 3, what
     had_deployment = DEPLOYMENT in cluster.objects
+    defaults = copy.deepcopy(cluster.objects.get(DEFAULTS, {}).get("data"))
 
     step()
     if had_deployment:
@@ -74,7 +75,8 @@ def upgrade(what, cluster, helm, chart, options):
     cluster.settle()
     step()
     assert DEPLOYMENT not in cluster.objects and cluster.serving(GATEWAY) == 3, what
-    assert DEFAULTS not in cluster.objects, f"{what}: open gateways stay open"
+    assert (DEFAULTS in cluster.objects) == bool(defaults), f"{what}: open gateways stay open, and closed ones closed"
+    assert cluster.objects.get(DEFAULTS, {}).get("data") == defaults, what
 
 
 class Installed:
