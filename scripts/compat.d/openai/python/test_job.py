@@ -61,8 +61,9 @@ class Server:
     def is_ready(self):
         return subprocess.run(["curl", "-sf", f"{self.url}/readyz"], capture_output=True).returncode == 0
 
-    def waiting(self):
-        return sum(rate["waiting"] for rate in json.loads(self.holdfast("top", "rates", "--json"))["rates"])
+    def count(self, state):
+        """The requests that are `waiting`, `running` or `ended` at all quotas."""
+        return sum(rate[state] for rate in json.loads(self.holdfast("top", "rates", "--json"))["rates"])
 
     def client(self, user, **options):
         key = self.holdfast("key", "create", user, "--tenant", "web", "--user", user).strip()
@@ -105,12 +106,15 @@ def test_a_job_that_waits_for_a_quota_loses_no_request_and_leaves_room_for_a_col
     until("the colleague's key works", lambda: not errors_of([chat(colleague, IDLE_MODEL, 100)]))
     # The quota stands still until the whole job is in line, however slowly a busy machine sends it.
     server.holdfast("limit", "set", "openai-tokens", "1", "--burst", "800000", "--model", BUSY_MODEL)
-    # It counts the maximum of each answer. These leave less of its burst than one request of the job needs.
-    assert not errors_of([chat(job, BUSY_MODEL, 99_950) for _ in range(8)])
+    # It counts the maximum of each answer. Eight of these leave less of its burst than one request of the job needs.
+    assert not errors_of([chat(job, BUSY_MODEL, 99_950) for _ in range(7)])
 
-    with ThreadPoolExecutor(WORKERS) as workers:
+    with ThreadPoolExecutor(WORKERS + 1) as workers:
+        # Requests wait for a quota that stands still only while a running request may return tokens.
+        workers.submit(chat, job, BUSY_MODEL, 99_950, metadata={"stand_in_delay_ms": "30000"})
+        until("the eighth request runs", lambda: server.count("running") == 1 and server.count("ended") == 7)
         requests = [workers.submit(chat, job, BUSY_MODEL, JOB_TOKENS) for _ in range(WORKERS)]
-        until("the whole job waits", lambda: server.waiting() == WORKERS)
+        until("the whole job waits", lambda: server.count("waiting") == WORKERS)
         server.holdfast("limit", "unset", "openai-tokens", "--model", BUSY_MODEL)
         until("the line moves", lambda: sum(request.done() for request in requests) >= WORKERS // 10)
         colleagues = [chat(colleague, model, JOB_TOKENS) for model in [IDLE_MODEL, BUSY_MODEL]]
