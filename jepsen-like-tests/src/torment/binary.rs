@@ -102,8 +102,8 @@ fn build(profile_directory: &Path) -> Result<(), BinaryError> {
     if let Some(target) = profile_directory.parent() {
         command.env("CARGO_TARGET_DIR", target);
     }
-    // Cargo and the runner of tests set these for this process. Build scripts watch them, so their crates would be compiled again.
-    let of_this_run = ["CARGO_PKG_", "CARGO_MANIFEST_", "RUSTC_BOOTSTRAP"];
+    // Cargo and nextest set these for this process. Build scripts watch them, so their crates would be compiled again.
+    let of_this_run = ["CARGO_PKG_", "CARGO_MANIFEST_"];
     for (name, _) in std::env::vars_os() {
         if of_this_run.iter().any(|start| name.to_string_lossy().starts_with(start)) {
             command.env_remove(name);
