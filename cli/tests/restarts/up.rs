@@ -439,6 +439,33 @@ fn a_new_upstream_in_the_file_needs_no_restart_and_an_error_changes_nothing() {
 }
 
 #[test]
+fn doctor_names_a_provider_quota_that_matches_no_upstream() {
+    let home = Home::new();
+    let _up = home.start(home.up("sk"));
+    let apply = |upstream: &str| {
+        let plan = home.folder.path().join("plan.yaml");
+        let quota = format!(
+            "{{ scope: global, unit: tokens, match: {{ upstream: {upstream} }}, bucket: {{ amount: 9000, per: 1m }} }}"
+        );
+        let text =
+            format!("schema: admissionBudget.v1\nroutes: [{{ name: all }}]\nlimits:\n  tpm: {quota}\n");
+        std::fs::write(&plan, text).unwrap();
+        home.ask(&["plan", "apply", plan.to_str().unwrap(), "--force"]).document();
+    };
+    let expect_finding = |is_expected: bool| {
+        eventually("doctor has seen the plan", || {
+            let report = home.ask(&["doctor"]).stdout;
+            let is_named = report.contains(r#"quota tpm is meant for the upstream \"opnai\""#);
+            (is_named == is_expected).then_some(()).ok_or(report)
+        });
+    };
+    apply("opnai");
+    expect_finding(true);
+    apply("openai");
+    expect_finding(false);
+}
+
+#[test]
 fn prompts_for_a_model_of_ones_own_reach_no_outside_provider() {
     let home = Home::new();
     let own = Provider::start();

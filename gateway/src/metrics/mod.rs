@@ -57,6 +57,8 @@ pub(crate) struct Metrics {
     pub(crate) last_reload_successful: Gauge,
     /// 1 for each upstream that names models, but comes after one that takes all models.
     pub(crate) hidden_upstreams: Family<UpstreamPair, Gauge>,
+    /// 1 for each `match.upstream` pattern of the plan that matches no upstream.
+    pub(crate) unmatched_quotas: Family<QuotaPattern, Gauge>,
     /// When the credential of each identity ends, and how often its renewal has failed. Set when the page is read.
     pub(crate) identity_expiry: Family<UpstreamLabel, Gauge<f64, AtomicU64>>,
     pub(crate) identity_failures: Family<UpstreamLabel, Counter>,
@@ -110,6 +112,13 @@ pub(crate) struct UpstreamPair {
     pub(crate) behind: String,
 }
 
+/// A provider quota, and one of its `match.upstream` patterns.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub(crate) struct QuotaPattern {
+    pub(crate) limit: String,
+    pub(crate) pattern: String,
+}
+
 /// A certificate, as a label.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub(crate) struct CertificateLabels {
@@ -159,6 +168,7 @@ impl Metrics {
             lower_case_users: Gauge::default(),
             last_reload_successful: Gauge::default(),
             hidden_upstreams: Family::default(),
+            unmatched_quotas: Family::default(),
             identity_expiry: Family::default(),
             identity_failures: Family::default(),
             credential_refused: Family::default(),
@@ -212,6 +222,8 @@ impl Metrics {
         r.register("config_last_reload_successful", reload, self.last_reload_successful.clone());
         let hidden = "1 if an upstream names models, but comes behind one that takes all models";
         r.register("upstream_hidden", hidden, self.hidden_upstreams.clone());
+        let unmatched = "1 if a match.upstream pattern of a limit matches no upstream of this gateway";
+        r.register("quota_unmatched", unmatched, self.unmatched_quotas.clone());
         let refused =
             "1 if an upstream has refused the gateway's credential or account, and has not answered since";
         r.register("upstream_credential_refused", refused, self.credential_refused.clone());

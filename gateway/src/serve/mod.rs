@@ -41,7 +41,7 @@ use crate::identity::{Credentials, OwnCertificates};
 use crate::limits::END_DEADLINE;
 use crate::metrics::{Build, Metrics};
 use crate::proxy::{self, CurrentProxy, Proxy, Services};
-use crate::upstream::{OutageReporter, Upstreams, warn_of_unused_limits};
+use crate::upstream::{OutageReporter, Upstreams, report_unmatched_quotas};
 
 pub use control::{Readiness, Reloader};
 pub use error::{JournalError, ServeError};
@@ -182,8 +182,9 @@ impl Gateway {
             (certificates.clone(), upstreams.subscribe()),
             leaving.clone(),
         ));
-        accounting
-            .spawn_until_stop(warn_of_unused_limits(admission.watch_policy(), upstreams.subscribe()).boxed());
+        let quotas =
+            report_unmatched_quotas(admission.watch_policy(), upstreams.subscribe(), metrics.clone());
+        accounting.spawn_until_stop(quotas.boxed());
         let outages = OutageReporter {
             gateway: config.name.clone(),
             admission: Arc::clone(&admission),

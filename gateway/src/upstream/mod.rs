@@ -59,7 +59,7 @@ pub(crate) use breakers::RequestKind;
 pub(crate) use health::{FailureCause, Success, is_of_account};
 pub(crate) use models::{RequestedModels, keep_allowed};
 pub(crate) use outages::OutageReporter;
-pub(crate) use quotas::warn_of_unused_limits;
+pub(crate) use quotas::report_unmatched_quotas;
 pub(crate) use selection::{IdSigner, MODELS_PATH, Target, UpstreamAffinity, Upstreams, model_in_path};
 pub(crate) use slots::{FreeSlot, busy_error, no_slot_error};
 pub(crate) use unknown_operations::{counts_tokens, is_optional_call, may_lack_path};

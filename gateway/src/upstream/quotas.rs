@@ -1,47 +1,53 @@
-//! Logs a warning if a limit in the plan is meant for an upstream that this gateway's configuration does not have.
+//! Reports a provider quota that is meant for an upstream that this gateway's configuration does not have.
 
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::LatestPolicy;
+use holdfast_client::admission::engine::policy::{LatestPolicy, Policy};
 use holdfast_proto::ledger::plan::pattern_matches;
 use tokio::sync::watch;
 
 use super::Upstreams;
+use crate::metrics::{Metrics, QuotaPattern};
 
-/// Warns once about each `match.upstream` pattern that matches no upstream. Checks again whenever the plan or the
-/// upstreams change.
-pub(crate) async fn warn_of_unused_limits(
+/// Warns once about each `match.upstream` pattern that matches no upstream, and keeps it in the metrics while that is so.
+/// Checks again whenever the plan or the upstreams change.
+pub(crate) async fn report_unmatched_quotas(
     mut policy: LatestPolicy,
     mut upstreams: watch::Receiver<Arc<Upstreams>>,
+    metrics: Arc<Metrics>,
 ) {
-    let mut warned = Vec::new();
+    let mut reported = Vec::new();
     loop {
         let active = policy.borrow_and_update().clone();
         let current_upstreams = Arc::clone(&upstreams.borrow_and_update());
-        let mut unused = Vec::new();
-        for (limit, limit_extension) in active.iter().flat_map(|policy| &policy.extension().limits) {
-            let fits_none = |pattern: &&String| {
-                !current_upstreams
-                    .iter()
-                    .map(|upstream| &upstream.config.name)
-                    .any(|name| !name.is_empty() && pattern_matches(pattern, name))
-            };
-            unused.extend(
-                limit_extension
-                    .upstreams
-                    .iter()
-                    .filter(fits_none)
-                    .map(|pattern| (limit.clone(), pattern.clone())),
-            );
-        }
-        for (limit, pattern) in unused.iter().filter(|found| !warned.contains(*found)) {
+        let unmatched = active.map(|policy| list_unmatched(&policy, &current_upstreams)).unwrap_or_default();
+        for new in unmatched.iter().filter(|quota| !reported.contains(*quota)) {
+            let QuotaPattern { limit, pattern } = new;
             tracing::warn!(%limit, pattern, "match.upstream of a limit fits no upstream of this gateway; compare it with `name` in gateway.toml");
+            metrics.unmatched_quotas.get_or_create(new).set(1);
         }
-        warned = unused;
+        for gone in reported.iter().filter(|quota| !unmatched.contains(quota)) {
+            metrics.unmatched_quotas.remove(gone);
+        }
+        reported = unmatched;
         tokio::select! {
             Ok(()) = policy.changed() => {}
             Ok(()) = upstreams.changed() => {}
             else => return,
         }
     }
+}
+
+fn list_unmatched(policy: &Policy, upstreams: &Upstreams) -> Vec<QuotaPattern> {
+    let has_match = |pattern: &str| {
+        let mut names = upstreams.iter().map(|upstream| &upstream.config.name);
+        names.any(|name| !name.is_empty() && pattern_matches(pattern, name))
+    };
+    let mut unmatched = Vec::new();
+    for (limit, extension) in &policy.extension().limits {
+        for pattern in extension.upstreams.iter().filter(|pattern| !has_match(pattern)) {
+            unmatched.push(QuotaPattern { limit: limit.to_string(), pattern: pattern.clone() });
+        }
+    }
+    unmatched
 }

@@ -1,5 +1,8 @@
 //! The check of `holdfast doctor` for what keeps all requests from an upstream: failures, a missing or refused credential, and a
 //! provider's quota or another global limit that is closed by debt or by lost slots. A limit that is only busy is no finding.
+//! The check also finds a provider quota whose upstream no gateway has.
+
+use std::collections::BTreeSet;
 
 use holdfast_client::{CallError, Client, v1};
 use holdfast_ledger::plan::{Plan, PlanExtension};
@@ -8,6 +11,8 @@ use holdfast_proto::convert::labels::subject_flags;
 use super::Observations;
 use super::findings::Findings;
 use super::findings::Level::{self, Problem, Unchecked, Warning};
+use super::page::Page;
+use super::sources::Source;
 use crate::calls;
 use crate::commands::labels::if_there;
 use crate::commands::reservation::find_gateway;
@@ -24,6 +29,9 @@ const OF_IDENTITIES: &str = "Its log says why (docs/operate/alerts.md#holdfastga
 const OF_FAILURES: &str = "Its log and the console's Models page say why. Check the upstream and its `url`.";
 
 const OF_KEYS: &str = "Check the upstream's `api_key_env`, `api_key_file` or `identity`, its own headers, and its account. The finding ends when a request succeeds.";
+
+const OF_QUOTA_NAMES: &str =
+    "Compare its `match.upstream` with the upstreams' names on the console's Models page.";
 
 /// The balances of the global level that admit nothing now.
 #[derive(Default)]
@@ -71,6 +79,12 @@ async fn read(client: &Client) -> Result<FullBalances, CallError> {
 
 pub fn check(observed: &Observations, findings: &mut Findings) {
     check_gateways(observed, findings);
+    for (limit, pattern) in list_unmatched_quotas(observed.gateways.iter().filter_map(Source::page)) {
+        let text = format!(
+            "The provider's quota {limit} is meant for the upstream {pattern:?}, which no gateway has. So it limits nothing there."
+        );
+        findings.add(Warning, text, OF_QUOTA_NAMES);
+    }
     let full = match &observed.full_balances {
         Ok(full) => full,
         Err(failure) => return findings.add(Unchecked, &failure.problem, "See the check `quorum`."),
@@ -88,6 +102,15 @@ pub fn check(observed: &Observations, findings: &mut Findings) {
             check_debt(line, full.at_ms, if *is_quota { Problem } else { Warning }, &title, findings);
         }
     }
+}
+
+/// The limit and the pattern of each quota that all these gateways report. Gateways may have different upstreams.
+fn list_unmatched_quotas<'a>(pages: impl Iterator<Item = &'a Page>) -> BTreeSet<(&'a str, &'a str)> {
+    let read_quotas = |page: &'a Page| -> BTreeSet<_> {
+        let quotas = page.all("holdfast_gateway_quota_unmatched");
+        quotas.map(|quota| (quota.label("limit"), quota.label("pattern"))).collect()
+    };
+    pages.map(read_quotas).reduce(|common, next| &common & &next).unwrap_or_default()
 }
 
 fn check_for_provider(observed: &Observations, findings: &mut Findings) {
@@ -220,6 +243,14 @@ fn check_slots(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quota_that_one_gateway_matches_is_no_finding() {
+        let line =
+            |name: &str| format!("holdfast_gateway_quota_unmatched{{limit=\"tpm\",pattern=\"{name}\"}} 1\n");
+        let pages = [Page::read(&(line("us") + &line("opnai"))), Page::read(&(line("eu") + &line("opnai")))];
+        assert_eq!(list_unmatched_quotas(pages.iter()), BTreeSet::from([("tpm", "opnai")]));
+    }
 
     #[test]
     fn a_bucket_opens_when_its_debt_is_repaid_and_not_when_it_is_full() {
