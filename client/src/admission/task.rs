@@ -19,13 +19,13 @@ use super::engine::{AdmissionWaiter, AdmitOptions, Execution, Grant, Owner, Refu
 use super::request::{CheckedRequest, RequestContext};
 use super::state::LimiterState;
 use crate::core::OperationEnd;
-use crate::metering::{Hold, MeterReader, RunningRequest, Terms, UsageToBook};
+use crate::metering::{MeterReader, OpenBooking, RunningRequest, Terms, UsageToBook};
 use crate::{Amounts, CallError, ErrorReason, Failure, FieldError};
 
 /// The end of a request. The task drops the sender when it has booked it.
 type EndMessage = (UsageToBook, oneshot::Sender<()>);
 
-impl Hold for oneshot::Sender<EndMessage> {
+impl OpenBooking for oneshot::Sender<EndMessage> {
     fn book(self: Box<Self>, ending: UsageToBook) -> BoxFuture<'static, ()> {
         let (done, is_done) = oneshot::channel();
         drop(self.send((ending, done)));

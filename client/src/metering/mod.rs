@@ -7,6 +7,6 @@ mod usage;
 
 pub(crate) use self::meter::{Bookkeeper, LATE_USAGE, MeterReader, Terms, UsageToBook};
 pub use self::meter::{Degrade, Meter};
-pub(crate) use self::running::{Hold, RunningRequest};
+pub(crate) use self::running::{OpenBooking, RunningRequest};
 pub(crate) use self::started::admit_with_client;
 pub use self::usage::Usage;

@@ -8,7 +8,7 @@ use holdfast_proto::v1::QuotaLine;
 use super::{MeterReader, UsageToBook};
 
 /// What a `Limiter` or a `Client` holds for a request.
-pub(crate) trait Hold: Send + Sync {
+pub(crate) trait OpenBooking: Send + Sync {
     /// Books the end. If the result is dropped, that goes on in the background.
     fn book(self: Box<Self>, ending: UsageToBook) -> BoxFuture<'static, ()>;
 }
@@ -21,7 +21,7 @@ pub(crate) struct RunningRequest {
     /// How long meters may keep the hold after the drop.
     pub(crate) wait_max: Duration,
     /// `None` after its end.
-    hold: Option<Box<dyn Hold>>,
+    hold: Option<Box<dyn OpenBooking>>,
 }
 
 impl RunningRequest {
@@ -29,7 +29,7 @@ impl RunningRequest {
         reader: MeterReader,
         quota: Vec<QuotaLine>,
         wait_max: Duration,
-        hold: impl Hold + 'static,
+        hold: impl OpenBooking + 'static,
     ) -> Self {
         RunningRequest { reader, quota, wait_max, hold: Some(Box::new(hold)) }
     }
@@ -64,7 +64,7 @@ impl Drop for RunningRequest {
     }
 }
 
-fn book_in_background(hold: Box<dyn Hold>, reader: &MeterReader) {
+fn book_in_background(hold: Box<dyn OpenBooking>, reader: &MeterReader) {
     if let Some(ending) = reader.take_usage_to_book(reader.has_meters()) {
         drop(hold.book(ending));
     }

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::ledger::{Amounts, ReservationId};
 
-use super::{Bookkeeper, Hold, LATE_USAGE, MeterReader, RunningRequest, Terms, Usage, UsageToBook};
+use super::{Bookkeeper, LATE_USAGE, MeterReader, OpenBooking, RunningRequest, Terms, Usage, UsageToBook};
 use crate::client::Client;
 use crate::core::OperationEnd;
 use crate::error::CallError;
@@ -63,7 +63,7 @@ impl Bookkeeper for ClientBookkeeper {
     }
 }
 
-impl Hold for ClientHold {
+impl OpenBooking for ClientHold {
     fn book(
         mut self: Box<Self>,
         UsageToBook { end, details, is_unknown }: UsageToBook,

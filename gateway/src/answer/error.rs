@@ -83,13 +83,13 @@ pub struct ErrorAnswer {
     members: Option<Box<Map<String, Value>>>,
     /// Set if the ledger has not answered.
     pub(crate) outage: Option<OutageCause>,
-    /// Set if the cause is an ask that was refused, and is not counted yet.
-    pub(crate) refused_ask: Option<Arc<RefusedAsk>>,
+    /// Set if the cause is a refusal that the reports on traffic have not counted yet.
+    pub(crate) uncounted_refusal: Option<Arc<UncountedRefusal>>,
 }
 
 /// What the reports on traffic need to count a refusal.
 #[derive(Debug)]
-pub(crate) struct RefusedAsk {
+pub(crate) struct UncountedRefusal {
     pub(crate) refusal: Refusal,
     pub(crate) request: Request,
 }
@@ -131,12 +131,12 @@ impl ErrorAnswer {
             reservation: None,
             members: None,
             outage: None,
-            refused_ask: None,
+            uncounted_refusal: None,
         }
     }
 
-    pub(crate) fn with_refused_ask(mut self, refusal: Refusal, request: &Request) -> Self {
-        self.refused_ask = Some(Arc::new(RefusedAsk { refusal, request: request.clone() }));
+    pub(crate) fn with_uncounted_refusal(mut self, refusal: Refusal, request: &Request) -> Self {
+        self.uncounted_refusal = Some(Arc::new(UncountedRefusal { refusal, request: request.clone() }));
         self
     }
 

@@ -15,7 +15,7 @@ use axum::http::HeaderName;
 
 pub(crate) use agents::Agent;
 pub use error::ErrorAnswer;
-pub(crate) use error::{EXPIRED, FROZEN, RefusedAsk};
+pub(crate) use error::{EXPIRED, FROZEN, UncountedRefusal};
 pub(crate) use models::{check_model, refuse_key_as_model};
 pub(crate) use problem::{Facts, Problem};
 pub(crate) use quota::{RemainingQuota, wait_ms};

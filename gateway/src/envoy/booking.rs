@@ -19,7 +19,7 @@ use super::EnvoyState;
 use super::answer::build_admission;
 use super::api::service::ratelimit::v3::RateLimitResponse;
 use super::descriptors::DescribedRequest;
-use super::hold::{self, Hold};
+use super::hold::{self, HoldMarker};
 use super::service::DecisionError;
 
 /// Books an admitted request or starts its hold, and returns the response. `until` is the time until which Envoy waits.
@@ -52,7 +52,7 @@ pub(super) async fn accept(
         }
         Backing::Shard(run, _) => {
             spend(state, *run, described, until, permit).await?;
-            answer.dynamic_metadata = described.hold.map(|_| Hold::on_shard(described.used).metadata());
+            answer.dynamic_metadata = described.hold.map(|_| HoldMarker::on_shard(described.used).metadata());
         }
         Backing::Uncounted | Backing::Booked | Backing::CallerOwned(_) => {
             note_uncounted(state, described);

@@ -19,7 +19,7 @@ use sha2::{Digest, Sha256};
 
 use super::api::extensions::common::ratelimit::v3::RateLimitDescriptor;
 use super::api::service::ratelimit::v3::RateLimitRequest;
-use super::hold::{self, Hold};
+use super::hold::{self, HoldMarker};
 use super::statuses::DescriptorSubject;
 use crate::config::{Envoy, EnvoyCount};
 use crate::limits::ENVOY_QUESTIONS_MAX;
@@ -35,7 +35,7 @@ pub(super) struct DescribedRequest {
     /// The part of `used` that Envoy reports after the answer. It is booked even if a limit refuses.
     pub(super) reported: Amounts,
     /// Set in both calls for a request with a hold.
-    pub(super) hold: Option<Hold>,
+    pub(super) hold: Option<HoldMarker>,
     /// A hash of the id of the request that Envoy serves, if a descriptor has this id. The id itself may be as long as a header,
     /// and many reports may wait for the ledger.
     pub(super) request_id: Option<[u8; 32]>,
@@ -130,7 +130,7 @@ impl DescribedRequest {
         }
 
         // Read the amounts.
-        let hold = value::<String>(descriptors, hold::KEY)?.as_deref().and_then(Hold::read);
+        let hold = value::<String>(descriptors, hold::KEY)?.as_deref().and_then(HoldMarker::read);
         let (used, reported) = match (hits(names, questions, request), hold) {
             ((used, _), Some(hold)) => adjust_for_hold(used, hold),
             (hits, None) => hits,
@@ -167,7 +167,8 @@ impl DescribedRequest {
 
     /// Whether the request has run already.
     pub(super) fn has_run(&self) -> bool {
-        !self.reported.is_empty() || matches!(self.hold, Some(Hold::InLedger(_) | Hold::OnShard(..)))
+        !self.reported.is_empty()
+            || matches!(self.hold, Some(HoldMarker::InLedger(_) | HoldMarker::OnShard(..)))
     }
 
     /// Whether Envoy only asks if the subject could be admitted now.
@@ -177,15 +178,17 @@ impl DescribedRequest {
 }
 
 /// For a call with a hold: the amounts to count, and the part of them that is reported after the answer.
-fn adjust_for_hold(used: Amounts, hold: Hold) -> (Amounts, Amounts) {
+fn adjust_for_hold(used: Amounts, hold: HoldMarker) -> (Amounts, Amounts) {
     match hold {
         // The first call of a hold counts at least one request.
-        Hold::New => (used.with(Unit::Requests, used.get(Unit::Requests).unwrap_or(0).max(1)), Amounts::NONE),
+        HoldMarker::New => {
+            (used.with(Unit::Requests, used.get(Unit::Requests).unwrap_or(0).max(1)), Amounts::NONE)
+        }
         // The last call of a hold. The first call has counted the request already.
-        Hold::InLedger(_) => (used.with(Unit::Requests, 0), Amounts::NONE),
+        HoldMarker::InLedger(_) => (used.with(Unit::Requests, 0), Amounts::NONE),
         // The last call of a hold that was admitted without the ledger, on an emergency shard. The shard has booked
         // the estimate, so only the usage beyond it is reported.
-        Hold::OnShard(tokens, micros) => {
+        HoldMarker::OnShard(tokens, micros) => {
             let find_excess =
                 |(unit, booked)| Some((unit, used.get(unit)?.checked_sub(booked).filter(|over| *over > 0)?));
             let over = [(Unit::Tokens, tokens), (Unit::Micros, micros)].into_iter().filter_map(find_excess);

@@ -22,7 +22,7 @@ pub(super) const KEY: &str = "holdfast_hold";
 
 /// The values of [`KEY`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hold {
+pub(super) enum HoldMarker {
     /// The hits are an estimate, which must be held.
     New,
     /// The request of this reservation has ended.
@@ -31,25 +31,25 @@ pub(super) enum Hold {
     OnShard(u64, u64),
 }
 
-impl Hold {
+impl HoldMarker {
     /// `None` for all other text. The hits then count as they do without a hold.
-    pub(super) fn read(text: &str) -> Option<Hold> {
+    pub(super) fn read(text: &str) -> Option<HoldMarker> {
         match text.strip_prefix("shard:").and_then(|amounts| amounts.split_once(':')) {
-            Some((tokens, micros)) => Some(Hold::OnShard(tokens.parse().ok()?, micros.parse().ok()?)),
-            None if text == "new" => Some(Hold::New),
-            None => text.parse().ok().map(Hold::InLedger),
+            Some((tokens, micros)) => Some(HoldMarker::OnShard(tokens.parse().ok()?, micros.parse().ok()?)),
+            None if text == "new" => Some(HoldMarker::New),
+            None => text.parse().ok().map(HoldMarker::InLedger),
         }
     }
 
-    pub(super) fn on_shard(booked: Amounts) -> Hold {
-        Hold::OnShard(booked.get(Unit::Tokens).unwrap_or(0), booked.get(Unit::Micros).unwrap_or(0))
+    pub(super) fn on_shard(booked: Amounts) -> HoldMarker {
+        HoldMarker::OnShard(booked.get(Unit::Tokens).unwrap_or(0), booked.get(Unit::Micros).unwrap_or(0))
     }
 
     fn text(self) -> String {
         match self {
-            Hold::New => "new".to_owned(),
-            Hold::InLedger(id) => id.to_string(),
-            Hold::OnShard(tokens, micros) => format!("shard:{tokens}:{micros}"),
+            HoldMarker::New => "new".to_owned(),
+            HoldMarker::InLedger(id) => id.to_string(),
+            HoldMarker::OnShard(tokens, micros) => format!("shard:{tokens}:{micros}"),
         }
     }
 
@@ -68,7 +68,7 @@ pub(super) async fn start(
     reservation: Reservation,
     until: Instant,
     permit: impl Send + 'static,
-) -> Hold {
+) -> HoldMarker {
     let id = reservation.detach().id;
     let reports = Arc::clone(&state.reports);
     let operations = Arc::clone(&state.operations);
@@ -84,7 +84,7 @@ pub(super) async fn start(
     });
     let _ = timeout_at(until, started).await;
     let _ = hand_over.send(());
-    Hold::InLedger(id)
+    HoldMarker::InLedger(id)
 }
 
 /// Settles a hold, now or when the ledger answers. The work continues if Envoy stops waiting. Without a permit, the
@@ -118,14 +118,18 @@ mod tests {
         let mut random = ChaCha8Rng::seed_from_u64(3);
         for _ in 0..1_000 {
             let id = ReservationId(random.random());
-            for hold in [Hold::New, Hold::InLedger(id), Hold::OnShard(random.random(), random.random())] {
+            for hold in [
+                HoldMarker::New,
+                HoldMarker::InLedger(id),
+                HoldMarker::OnShard(random.random(), random.random()),
+            ] {
                 let mut text = hold.text();
-                assert_eq!(Hold::read(&text), Some(hold));
+                assert_eq!(HoldMarker::read(&text), Some(hold));
                 text.insert(
                     random.random_range(0..=text.len()),
                     [' ', ':', '-', 'é'][random.random_range(0..4)],
                 );
-                assert_eq!(Hold::read(&text), None, "{text}");
+                assert_eq!(HoldMarker::read(&text), None, "{text}");
             }
         }
     }

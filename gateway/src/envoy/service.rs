@@ -27,7 +27,7 @@ use super::api::service::ratelimit::v3::rate_limit_service_server::RateLimitServ
 use super::api::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
 use super::deadline::answer_timeout;
 use super::descriptors::{DescribedRequest, InvalidRequest, Questions};
-use super::hold::{self, Hold};
+use super::hold::{self, HoldMarker};
 use super::{booking, reports};
 use crate::answer::{ErrorAnswer, check_model, refuse_key_as_model};
 use crate::limits::ENVOY_BOOKING_MAX;
@@ -96,7 +96,7 @@ impl EnvoyService {
         // This is the last call of a hold. It is never refused.
         if described.has_run() && described.reported.is_empty() {
             let answer = without_numbers(Code::Ok, described.shown.len());
-            if let Some(Hold::InLedger(id)) = described.hold {
+            if let Some(HoldMarker::InLedger(id)) = described.hold {
                 hold::settle(&self.state, id, described, permit.ok()).await;
             }
             return Ok(answer);

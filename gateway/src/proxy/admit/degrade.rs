@@ -8,7 +8,7 @@ use holdfast_proto::ledger::plan::{Rewrite, Route};
 
 use super::RoutedRequest;
 use super::models::is_frozen;
-use super::reserve::{GroupRequest, Hold};
+use super::reserve::{AdmittedRequest, GroupRequest};
 use super::shorten::takes_bound;
 use crate::answer::ErrorAnswer;
 use crate::llm::degrade;
@@ -18,7 +18,11 @@ use crate::upstream::candidates::{Candidate, Group};
 impl RoutedRequest {
     /// Applies the changes for the tier of an admitted request. If they name a cheaper model, its candidates replace
     /// the group's. Returns whether the request has changed.
-    pub(crate) fn degrade(&mut self, hold: &mut Hold, route: Option<&Route>) -> Result<bool, ErrorAnswer> {
+    pub(crate) fn degrade(
+        &mut self,
+        hold: &mut AdmittedRequest,
+        route: Option<&Route>,
+    ) -> Result<bool, ErrorAnswer> {
         let GroupRequest { group, parsed, .. } = &mut hold.own;
         let rewrite = route.and_then(|route| route.degrade.at(hold.grant.tier()));
         let Some((rewrite, body)) = rewrite.zip(parsed.body.as_mut()) else { return Ok(false) };

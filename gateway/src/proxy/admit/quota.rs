@@ -128,7 +128,7 @@ impl QuotaRequest {
     }
 
     pub(crate) fn explain_refusal(&self, refusal: &Refusal) -> ErrorAnswer {
-        explain_quota_refusal(refusal).with_refused_ask(refusal.clone(), &self.request)
+        explain_quota_refusal(refusal).with_uncounted_refusal(refusal.clone(), &self.request)
     }
 
     /// Asks the ledger once for room in the provider's quota. Returns `None` if the attempt runs uncounted, because the

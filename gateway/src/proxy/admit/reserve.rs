@@ -48,7 +48,7 @@ pub(crate) struct GroupRequest {
 }
 
 /// An admitted request that is not running yet.
-pub(crate) struct Hold {
+pub(crate) struct AdmittedRequest {
     pub(crate) own: GroupRequest,
     pub(crate) grant: Grant,
     /// Set if its rates hold an amount of their own.
@@ -230,7 +230,7 @@ impl RoutedRequest {
             return Err(RefusalOrWait::Waiting(pause));
         }
         if matches!(&refusal, Refusal::Limit(failure) if failure.is_by_quota()) {
-            let error = explain_quota_refusal(&refusal).with_refused_ask(refusal, request);
+            let error = explain_quota_refusal(&refusal).with_uncounted_refusal(refusal, request);
             return Err(RefusalOrWait::Busy(error));
         }
         Box::pin(admit_despite_debt(services, (head, parsed.form), (request, labels), refusal))
@@ -238,7 +238,7 @@ impl RoutedRequest {
             .map(|grant| (grant, None))
             .map_err(|refusal| {
                 shorten::explain_refusal(services, refusal.clone(), group_request, rate_amount)
-                    .with_refused_ask(refusal, request)
+                    .with_uncounted_refusal(refusal, request)
             })
             .map_err(RefusalOrWait::Refused)
     }

@@ -10,7 +10,7 @@ use holdfast_proto::ledger::answer::{Reason, Rejection};
 use holdfast_proto::money::short_decimal;
 
 use super::rates::RateAmount;
-use super::reserve::{GroupRequest, Hold};
+use super::reserve::{AdmittedRequest, GroupRequest};
 use crate::answer::{Agent, ErrorAnswer};
 use crate::limits::AGENT_TOKENS_MIN;
 use crate::llm::bound_completion;
@@ -40,7 +40,7 @@ pub(super) fn set_min_completion(
     }
 }
 
-impl Hold {
+impl AdmittedRequest {
     /// If fewer tokens were granted than the request asks for, shortens the completion to them, and returns them.
     pub(crate) fn shorten_to_grant(&mut self) -> Result<Option<u64>, ErrorAnswer> {
         let GroupRequest { request, parsed, price, .. } = &mut self.own;

@@ -15,7 +15,7 @@ use super::Dispatch;
 use crate::answer::ErrorAnswer;
 use crate::limits::WAITS_AGAIN_MAX;
 use crate::proxy::admit::quota::{QuotaHold, QuotaRequest, explain_quota_refusal};
-use crate::proxy::relay::reply::Caller;
+use crate::proxy::relay::reply::ResponseSender;
 use crate::upstream::FreeSlot;
 use crate::upstream::candidates::{Candidate, Group};
 
@@ -57,7 +57,7 @@ impl Dispatch {
         &mut self,
         needs: AttemptNeeds<'_>,
         mut free: Option<FreeSlot>,
-        caller: &mut Caller,
+        caller: &mut ResponseSender,
     ) -> Option<AttemptPermit> {
         let AttemptNeeds { group, turn, .. } = needs;
         loop {
@@ -106,7 +106,7 @@ impl Dispatch {
         first: Candidate,
         quota: &QuotaRequest,
         may_reserve_again: bool,
-        caller: &mut Caller,
+        caller: &mut ResponseSender,
     ) -> QuotaAnswer {
         let began = Instant::now();
         let group = first.group.clone();

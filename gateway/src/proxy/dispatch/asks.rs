@@ -12,9 +12,9 @@ use super::Dispatch;
 use super::waiting::LineWait;
 use crate::answer::ErrorAnswer;
 use crate::limits::FULL_QUOTA_PAUSE;
-use crate::proxy::admit::reserve::{GroupRequest, Hold};
+use crate::proxy::admit::reserve::{AdmittedRequest, GroupRequest};
 use crate::proxy::admit::waiting::{Pause, RefusalOrWait};
-use crate::proxy::relay::reply::Caller;
+use crate::proxy::relay::reply::ResponseSender;
 use crate::upstream::candidates::{Candidate, Candidates};
 
 /// What lasts from one ask to the next.
@@ -66,12 +66,15 @@ impl Asks {
 impl Dispatch {
     /// Reserves for the next candidate that the ledger admits. `None`: no candidate is left, or the request has ended while it
     /// waited.
-    pub(super) async fn admit_next(&mut self, mut caller: Option<&mut Caller>) -> Option<Box<Hold>> {
+    pub(super) async fn admit_next(
+        &mut self,
+        mut caller: Option<&mut ResponseSender>,
+    ) -> Option<Box<AdmittedRequest>> {
         let mut asks = Asks::default();
         let hold = loop {
             let pause = match self.ask_next(&mut asks).await {
                 Ok(Some(hold)) => {
-                    self.error.forget_refused_ask();
+                    self.error.forget_uncounted_refusal();
                     self.routed.candidates.commit_to(&hold.own.group);
                     break Some(hold);
                 }
@@ -93,7 +96,7 @@ impl Dispatch {
     }
 
     /// Sends one ask. `Ok(None)`: no candidate is left. `Err`: another ask must follow, after this pause.
-    async fn ask_next(&mut self, asks: &mut Asks) -> Result<Option<Box<Hold>>, Option<Pause>> {
+    async fn ask_next(&mut self, asks: &mut Asks) -> Result<Option<Box<AdmittedRequest>>, Option<Pause>> {
         let has_asked = std::mem::replace(&mut self.has_asked, true);
         if has_asked
             && self.routed.waiter.is_some()
@@ -130,14 +133,18 @@ impl Dispatch {
         None
     }
 
-    async fn ask(&mut self, asks: &mut Asks, candidate: &Candidate) -> Result<Box<Hold>, RefusalOrWait> {
+    async fn ask(
+        &mut self,
+        asks: &mut Asks,
+        candidate: &Candidate,
+    ) -> Result<Box<AdmittedRequest>, RefusalOrWait> {
         let own = match asks.estimates.iter().position(|own| own.group == candidate.group) {
             Some(at) => asks.estimates.swap_remove(at),
             None => self.routed.estimate(candidate).await.map_err(RefusalOrWait::Refused)?,
         };
         let free = self.routed.take_free_slot(&own, candidate);
         match self.routed.reserve(&own, candidate, free.is_some()).await {
-            Ok((grant, rate_hold)) => Ok(Box::new(Hold { own, grant, rate_hold, free })),
+            Ok((grant, rate_hold)) => Ok(Box::new(AdmittedRequest { own, grant, rate_hold, free })),
             Err(not_admitted) => {
                 asks.estimates.push(own);
                 Err(not_admitted)

@@ -16,9 +16,9 @@ use super::Dispatch;
 use super::acquire::{AttemptNeeds, AttemptPermit};
 use super::errors::{ErrorKind, ErrorReply};
 use super::start::Round;
-use crate::proxy::admit::reserve::Hold;
+use crate::proxy::admit::reserve::AdmittedRequest;
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
-use crate::proxy::relay::reply::{Caller, ReplyTail};
+use crate::proxy::relay::reply::{ReplyTail, ResponseSender};
 use crate::upstream::candidates::Candidate;
 use crate::upstream::{RequestKind, WaitScope, is_of_account};
 
@@ -28,12 +28,12 @@ enum RoundEnd {
     /// The request is over, without an answer.
     Failure(ReplyTail),
     /// The next candidate needs another reservation.
-    NextGroup(Caller),
+    NextGroup(ResponseSender),
 }
 
 impl Dispatch {
     /// Takes the request from its first admission to its end, also if the caller hangs up.
-    pub(super) async fn run(mut self: Box<Self>, mut hold: Box<Hold>, mut caller: Caller) {
+    pub(super) async fn run(mut self: Box<Self>, mut hold: Box<AdmittedRequest>, mut caller: ResponseSender) {
         let services = Arc::clone(&self.services);
         let mut last_id = None;
         loop {
@@ -71,7 +71,7 @@ impl Dispatch {
         round: &mut Round,
         execution: &Execution,
         mut permit: AttemptPermit,
-        mut caller: Caller,
+        mut caller: ResponseSender,
     ) -> RoundEnd {
         // A request that stores something at the provider first reserves its entries in the registry, where all
         // gateways can find it.
@@ -123,7 +123,7 @@ impl Dispatch {
         round: &mut Round,
         failed: Candidate,
         result: AttemptResult,
-    ) -> ControlFlow<ReplyTail, Caller> {
+    ) -> ControlFlow<ReplyTail, ResponseSender> {
         let AttemptResult { outcome, ending, last, retry_after } = result;
         blame_upstream(&failed, &self.routed.incoming.kind, round, outcome, retry_after);
         // The caller must learn of the error that it pays for, even if that is a fallback's.

@@ -6,9 +6,9 @@ use axum::http::StatusCode;
 use axum::http::header::HeaderMap;
 use bytes::Bytes;
 
-use crate::answer::{ErrorAnswer, RefusedAsk};
+use crate::answer::{ErrorAnswer, UncountedRefusal};
 use crate::limits::{BUSY_WAIT_MS_MIN, RETRY_WAIT_MS};
-use crate::proxy::relay::reply::{Caller, ReplyTail};
+use crate::proxy::relay::reply::{ReplyTail, ResponseSender};
 use crate::upstream::no_slot_error;
 
 /// An error that no caller has got yet.
@@ -18,9 +18,9 @@ pub(super) enum ErrorReply {
 }
 
 impl ErrorReply {
-    fn find_refused_ask(&self) -> Option<Arc<RefusedAsk>> {
+    fn find_uncounted_refusal(&self) -> Option<Arc<UncountedRefusal>> {
         match self {
-            ErrorReply::Own(error) => error.refused_ask.clone(),
+            ErrorReply::Own(error) => error.uncounted_refusal.clone(),
             ErrorReply::OfProvider { .. } => None,
         }
     }
@@ -66,7 +66,7 @@ pub(super) struct ErrorChoice {
     /// The shortest wait after which a busy or failed candidate may answer, ms.
     retry_wait_ms: Option<u64>,
     /// The last one since the last admission or attempt.
-    refused_ask: Option<Arc<RefusedAsk>>,
+    uncounted_refusal: Option<Arc<UncountedRefusal>>,
 }
 
 impl ErrorChoice {
@@ -94,7 +94,7 @@ impl ErrorChoice {
 
     /// Returns whether this error is chosen.
     pub(super) fn add_attempt(&mut self, is_primary: bool, kind: ErrorKind, reply: ErrorReply) -> bool {
-        self.forget_refused_ask();
+        self.forget_uncounted_refusal();
         if let (ErrorKind::Transient, ErrorReply::Own(error)) = (kind, &reply) {
             let wait_ms = error.retry_after_ms().unwrap_or(RETRY_WAIT_MS.end);
             self.retry_wait_ms = self.retry_wait_ms.into_iter().chain([wait_ms]).min();
@@ -103,7 +103,7 @@ impl ErrorChoice {
     }
 
     fn add(&mut self, new: RankedError) -> bool {
-        self.refused_ask = new.reply.find_refused_ask().or(self.refused_ask.take());
+        self.uncounted_refusal = new.reply.find_uncounted_refusal().or(self.uncounted_refusal.take());
         self.has_failure |= new.rank.stage > Stage::Admission;
         let is_better = self.best.as_ref().is_none_or(|best| {
             // If there were no further candidate, the caller would have been told to try again. The error of a further
@@ -117,14 +117,14 @@ impl ErrorChoice {
         is_better
     }
 
-    pub(super) fn forget_refused_ask(&mut self) {
-        self.refused_ask = None;
+    pub(super) fn forget_uncounted_refusal(&mut self) {
+        self.uncounted_refusal = None;
     }
 
     /// The refusal that has ended the request. Of several, it is the one that the caller is told.
-    pub(super) fn take_refused_ask(&mut self) -> Option<Arc<RefusedAsk>> {
-        let last = self.refused_ask.take()?;
-        Some(self.best.as_ref().and_then(|best| best.reply.find_refused_ask()).unwrap_or(last))
+    pub(super) fn take_uncounted_refusal(&mut self) -> Option<Arc<UncountedRefusal>> {
+        let last = self.uncounted_refusal.take()?;
+        Some(self.best.as_ref().and_then(|best| best.reply.find_uncounted_refusal()).unwrap_or(last))
     }
 
     /// A retry can succeed as soon as any candidate has room, or works again.
@@ -146,7 +146,7 @@ impl ErrorChoice {
         }
     }
 
-    pub(super) fn reply_to(&mut self, caller: Caller) -> ReplyTail {
+    pub(super) fn reply_to(&mut self, caller: ResponseSender) -> ReplyTail {
         match self.take_best() {
             Some(ErrorReply::Own(error)) => ReplyTail::Error(caller, error),
             Some(ErrorReply::OfProvider { status, headers, body }) => {

@@ -10,7 +10,7 @@ use super::acquire::CandidateWithQuota;
 use super::waiting::LineWait;
 use crate::proxy::admit::quota::{QuotaRequest, explain_quota_refusal};
 use crate::proxy::admit::waiting::Pause;
-use crate::proxy::relay::reply::Caller;
+use crate::proxy::relay::reply::ResponseSender;
 use crate::upstream::candidates::Candidate;
 
 impl Dispatch {
@@ -20,7 +20,7 @@ impl Dispatch {
         &mut self,
         mut full: Vec<Candidate>,
         quota: &QuotaRequest,
-        caller: &mut Caller,
+        caller: &mut ResponseSender,
     ) -> Option<CandidateWithQuota> {
         let began = Instant::now();
         let queued_index = full.iter().position(|candidate| quota.may_wait_at(candidate))?;

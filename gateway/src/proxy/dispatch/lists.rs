@@ -19,7 +19,7 @@ use super::acquire::AttemptPermit;
 use super::start::Round;
 use crate::answer::ErrorAnswer;
 use crate::llm::Api;
-use crate::proxy::relay::reply::{Caller, ReplyTail};
+use crate::proxy::relay::reply::{ReplyTail, ResponseSender};
 use crate::proxy::stored::batches::BatchCall;
 use crate::proxy::stored::call::StoredCall;
 use crate::upstream::candidates::Candidate;
@@ -34,7 +34,12 @@ impl Round {
 
 impl Dispatch {
     /// Whether the gateway itself makes the response, which is a list.
-    pub(super) async fn asks_for_list(&self, round: &Round, first: &Candidate, caller: &mut Caller) -> bool {
+    pub(super) async fn asks_for_list(
+        &self,
+        round: &Round,
+        first: &Candidate,
+        caller: &mut ResponseSender,
+    ) -> bool {
         if self.lists_models() || round.object_list().is_some() {
             return true;
         }
@@ -44,7 +49,7 @@ impl Dispatch {
     }
 
     /// Whether some candidate has this model only in its configuration.
-    async fn is_unlisted(&self, model: &str, first: &Candidate, caller: &mut Caller) -> bool {
+    async fn is_unlisted(&self, model: &str, first: &Candidate, caller: &mut ResponseSender) -> bool {
         let incoming = &self.routed.incoming;
         let candidates = self.routed.candidates.iter().chain([first]);
         let checks = candidates
@@ -59,7 +64,7 @@ impl Dispatch {
         &mut self,
         round: &mut Round,
         permit: AttemptPermit,
-        caller: Caller,
+        caller: ResponseSender,
     ) -> ReplyTail {
         let (ending, last) = match round.object_list() {
             Some((stored, call)) => self.list_objects(stored, call, caller).await,
@@ -96,7 +101,11 @@ impl Dispatch {
     }
 
     /// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.
-    async fn list_models(&mut self, first: AttemptPermit, mut caller: Caller) -> (OperationEnd, ReplyTail) {
+    async fn list_models(
+        &mut self,
+        first: AttemptPermit,
+        mut caller: ResponseSender,
+    ) -> (OperationEnd, ReplyTail) {
         let services = Arc::clone(&self.services);
         let AttemptPermit { candidate, slot, .. } = first;
         let candidates = self.routed.candidates.take_all().into_iter().chain([candidate]);
@@ -152,7 +161,7 @@ impl Dispatch {
         &self,
         stored: &StoredCall,
         call: &BatchCall,
-        mut caller: Caller,
+        mut caller: ResponseSender,
     ) -> (OperationEnd, ReplyTail) {
         let page = tokio::select! {
             biased;

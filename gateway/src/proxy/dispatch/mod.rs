@@ -108,7 +108,7 @@ impl Dispatch {
     /// Call this when no candidate is left. If a refusal has ended the request, the reports on traffic count it. With a
     /// payer, the request counts as that row's failure instead.
     fn count_refusal(&mut self) {
-        if let Some(ask) = self.error.take_refused_ask().filter(|_| self.payer.is_none()) {
+        if let Some(ask) = self.error.take_uncounted_refusal().filter(|_| self.payer.is_none()) {
             self.services.admission.count_refusal(&ask.refusal, &ask.request, &self.routed.incoming.labels);
         }
     }

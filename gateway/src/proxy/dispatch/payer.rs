@@ -15,7 +15,7 @@ use super::Dispatch;
 use super::legacy_estimate::EarlyEstimate;
 use super::start::Round;
 use crate::proxy::relay::outgoing::UpstreamBody;
-use crate::proxy::relay::reply::{Caller, ReplyTail};
+use crate::proxy::relay::reply::{ReplyTail, ResponseSender};
 use crate::proxy::usage::trail::Mark;
 
 pub(super) struct Payer {
@@ -123,7 +123,7 @@ impl Dispatch {
     }
 
     /// Ends a request that cannot start another round.
-    pub(super) async fn give_up(&mut self, caller: Caller) {
+    pub(super) async fn give_up(&mut self, caller: ResponseSender) {
         let last = self.error.reply_to(caller);
         if let Some(payer) = self.payer.take() {
             return self.charge(payer.round, payer.booking, last).await;

@@ -11,7 +11,7 @@ use super::start::Round;
 use crate::proxy::relay::attempt::{AttemptPosition, Relay};
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
 use crate::proxy::relay::outgoing::{AddedFields, UpstreamBody};
-use crate::proxy::relay::reply::{Caller, ReplyTail};
+use crate::proxy::relay::reply::{ReplyTail, ResponseSender};
 use crate::proxy::usage::tally::UsageTally;
 use crate::spans;
 use crate::upstream::candidates::Candidate;
@@ -23,7 +23,7 @@ impl Dispatch {
         round: &mut Round,
         candidate: &Candidate,
         slot: Slot,
-        caller: Caller,
+        caller: ResponseSender,
     ) -> AttemptResult {
         let upstream = &candidate.upstream;
         let span = spans::attempt(&upstream.config.name);
@@ -114,7 +114,11 @@ impl Dispatch {
 
 /// Sends the request to one upstream. Repeats it if the upstream refuses a field that the gateway may change: nothing has
 /// run then, so this is still one attempt.
-async fn send_adapted(relay: &mut Relay<'_>, upstream: &Upstream, mut caller: Caller) -> AttemptResult {
+async fn send_adapted(
+    relay: &mut Relay<'_>,
+    upstream: &Upstream,
+    mut caller: ResponseSender,
+) -> AttemptResult {
     // Used below to detect an upstream that ignores the limit on the completion.
     let lone_bound = relay.body.lone_bound();
     let mut added = relay.body.added_fields(upstream.ignores_bound());

@@ -21,10 +21,10 @@ use crate::answer::{ErrorAnswer, RemainingQuota, Style};
 use crate::limits::RENEW_PAUSE_MIN;
 use crate::proxy::admit::likely::TokenHold;
 use crate::proxy::admit::quota::QuotaRequest;
-use crate::proxy::admit::reserve::{GroupRequest, Hold};
+use crate::proxy::admit::reserve::{AdmittedRequest, GroupRequest};
 use crate::proxy::receive::parse::IncomingRequest;
 use crate::proxy::relay::outgoing::UpstreamBody;
-use crate::proxy::relay::reply::{Caller, ReplyContext};
+use crate::proxy::relay::reply::{ReplyContext, ResponseSender};
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::Services;
 use crate::proxy::stored::call::StoredCall;
@@ -87,8 +87,8 @@ impl Dispatch {
     /// which has then ended.
     pub(super) async fn start(
         &mut self,
-        mut hold: Box<Hold>,
-        caller: &mut Caller,
+        mut hold: Box<AdmittedRequest>,
+        caller: &mut ResponseSender,
     ) -> Option<(Box<Round>, Execution, AttemptPermit)> {
         let policy = Arc::clone(&hold.grant.policy);
         let request = &hold.own.request;
@@ -181,10 +181,10 @@ impl Dispatch {
     /// Makes the body and gets the first slot. The hold is renewed meanwhile.
     async fn prepare(
         &mut self,
-        hold: &mut Hold,
+        hold: &mut AdmittedRequest,
         route: Option<&Route>,
         turn: &Turn,
-        caller: &mut Caller,
+        caller: &mut ResponseSender,
     ) -> Option<(FinalBody, AttemptPermit)> {
         let body =
             self.make_body(hold, route).map_err(|error| self.skip_refused(&hold.own.group, error)).ok()?;
@@ -209,7 +209,11 @@ impl Dispatch {
         None
     }
 
-    fn make_body(&mut self, hold: &mut Hold, route: Option<&Route>) -> Result<FinalBody, ErrorAnswer> {
+    fn make_body(
+        &mut self,
+        hold: &mut AdmittedRequest,
+        route: Option<&Route>,
+    ) -> Result<FinalBody, ErrorAnswer> {
         let granted = hold.shorten_to_grant()?;
         let is_degraded = self.routed.degrade(hold, route)?;
         if is_degraded {

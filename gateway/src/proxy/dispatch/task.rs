@@ -13,7 +13,7 @@ use tracing::Instrument;
 use super::Dispatch;
 use crate::answer::{ErrorAnswer, Style};
 use crate::llm::{Api, Form};
-use crate::proxy::admit::reserve::Hold;
+use crate::proxy::admit::reserve::AdmittedRequest;
 use crate::proxy::relay::stream;
 use crate::proxy::services::Services;
 use crate::spans;
@@ -61,7 +61,7 @@ impl ResponseHandle {
 }
 
 impl Dispatch {
-    pub(super) fn spawn(self: Box<Self>, hold: Box<Hold>) -> ResponseHandle {
+    pub(super) fn spawn(self: Box<Self>, hold: Box<AdmittedRequest>) -> ResponseHandle {
         let services = Arc::clone(&self.services);
         let stream_of = hold.own.parsed.streams.then_some(hold.own.parsed.form);
         let reservation = hold.grant.backing.id();

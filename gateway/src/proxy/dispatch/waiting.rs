@@ -13,7 +13,7 @@ use tracing::Span;
 use super::Dispatch;
 use crate::answer::ErrorAnswer;
 use crate::proxy::admit::waiting::Pause;
-use crate::proxy::relay::reply::Caller;
+use crate::proxy::relay::reply::ResponseSender;
 use crate::proxy::services::Services;
 use crate::spans;
 
@@ -57,7 +57,7 @@ impl Dispatch {
         &mut self,
         pause: Pause,
         wait: &mut Option<Box<LineWait>>,
-        caller: Option<&mut Caller>,
+        caller: Option<&mut ResponseSender>,
     ) -> Option<()> {
         let wait = wait.get_or_insert_with(|| {
             Box::new(LineWait {
@@ -72,7 +72,7 @@ impl Dispatch {
         wait.rejection = pause.rejection.or(wait.rejection.take()).filter(|_| self.payer.is_none());
         tokio::select! {
             biased;
-            Some(()) = OptionFuture::from(caller.map(Caller::closed)) => {}
+            Some(()) = OptionFuture::from(caller.map(ResponseSender::closed)) => {}
             () = self.services.draining.cancelled() => self.error.add_busy(true, ErrorAnswer::stopping()),
             () = tokio::time::sleep(pause.length) => return Some(()),
         }
@@ -81,7 +81,11 @@ impl Dispatch {
     }
 
     /// Waits for an event. If the caller hangs up or the gateway stops first, no further candidate is tried.
-    pub(super) async fn wait<T>(&mut self, event: impl Future<Output = T>, caller: &mut Caller) -> Option<T> {
+    pub(super) async fn wait<T>(
+        &mut self,
+        event: impl Future<Output = T>,
+        caller: &mut ResponseSender,
+    ) -> Option<T> {
         let _span = spans::wait();
         tokio::select! {
             biased;

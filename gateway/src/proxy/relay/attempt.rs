@@ -23,7 +23,7 @@ use tracing::Span;
 use super::failure::{Failure, broken_answer_error};
 use super::outcome::{AttemptResult, Outcome};
 use super::outgoing::UpstreamBody;
-use super::reply::{Caller, ReplyContext, ReplyTail};
+use super::reply::{ReplyContext, ReplyTail, ResponseSender};
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::large_work::run_blocking_if_large;
@@ -114,7 +114,7 @@ impl Relay<'_> {
         upstream: &Upstream,
         body: Pieces,
         corrected: Option<AcceptedFields>,
-        mut caller: Caller,
+        mut caller: ResponseSender,
     ) -> AttemptResult {
         let services = self.services;
         // Nothing was sent yet, so nothing is charged. Later, the upstream may work on the request.
@@ -239,7 +239,7 @@ impl Relay<'_> {
     pub(crate) async fn read_response(
         &mut self,
         answer: Response<PooledBody>,
-        mut caller: Caller,
+        mut caller: ResponseSender,
         upstream: &Upstream,
         sent: Pieces,
     ) -> AttemptResult {

@@ -11,7 +11,7 @@ use serde::de::IgnoredAny;
 
 use super::attempt::Relay;
 use super::outcome::{AttemptResult, Outcome};
-use super::reply::{Caller, ReplyTail};
+use super::reply::{ReplyTail, ResponseSender};
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::limits::PROVIDER_WAIT_MS_MAX;
@@ -57,7 +57,7 @@ impl Failure {
     }
 
     /// Ends the attempt of a caller that has got nothing yet.
-    pub(crate) fn into_attempt_result(self, caller: Caller) -> AttemptResult {
+    pub(crate) fn into_attempt_result(self, caller: ResponseSender) -> AttemptResult {
         AttemptResult {
             retry_after: self.retry_after,
             ..self.outcome.into_attempt_result((self.ending, ReplyTail::Error(caller, self.error)))

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::attempt::Relay;
 use super::outcome::{AttemptResult, Outcome};
-use super::reply::{COST, Caller, ReplyTail};
+use super::reply::{COST, ReplyTail, ResponseSender};
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
 use crate::llm::{Events, MediaAnswer, Medium, data_of};
@@ -33,7 +33,7 @@ impl Relay<'_> {
     pub(super) async fn relay(
         &mut self,
         answer: Response<PooledBody>,
-        caller: Caller,
+        caller: ResponseSender,
         upstream: &Upstream,
     ) -> AttemptResult {
         self.record_answer(upstream);
@@ -106,7 +106,7 @@ impl Relay<'_> {
     async fn pass_bytes(
         &self,
         answer: Response<PooledBody>,
-        caller: Caller,
+        caller: ResponseSender,
         upstream: &Upstream,
         mut inspect: impl FnMut(&[u8]),
     ) -> ReplyTail {

@@ -24,7 +24,7 @@ use crate::proxy::stored::ids::TenantIds;
 use crate::upstream::headers::for_caller;
 
 /// Receives the answer, or the reason why there is none.
-pub(crate) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
+pub(crate) type ResponseSender = oneshot::Sender<Result<Response, ErrorAnswer>>;
 
 /// A part of a body, or an error if the body ends too early.
 pub(crate) type Part = Result<Bytes, std::io::Error>;
@@ -57,9 +57,9 @@ pub(crate) enum ReplyTail {
     /// Nothing: the caller has gone.
     Nobody,
     /// An error.
-    Error(Caller, ErrorAnswer),
+    Error(ResponseSender, ErrorAnswer),
     /// The whole answer.
-    Whole { caller: Caller, status: StatusCode, headers: HeaderMap, body: Bytes },
+    Whole { caller: ResponseSender, status: StatusCode, headers: HeaderMap, body: Bytes },
     /// The end of a stream.
     Stream { parts: mpsc::Sender<Part>, rest: Bytes, is_whole: bool },
     /// The end of a stream that has failed, and has an error event. `code` is the outcome.
@@ -85,7 +85,7 @@ impl ReplyTail {
     }
 
     /// Takes out the caller if it has got nothing yet.
-    pub(crate) fn take_caller(&mut self) -> Option<Caller> {
+    pub(crate) fn take_caller(&mut self) -> Option<ResponseSender> {
         match std::mem::replace(self, ReplyTail::Nobody) {
             ReplyTail::Error(caller, _) | ReplyTail::Whole { caller, .. } => Some(caller),
             ReplyTail::Nobody | ReplyTail::Stream { .. } | ReplyTail::Cut { .. } => None,

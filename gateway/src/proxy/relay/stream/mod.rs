@@ -19,7 +19,7 @@ use self::passing::{End, StreamResult};
 use super::attempt::Relay;
 use super::failure::{Failure, broken_answer_error};
 use super::outcome::{AttemptResult, Outcome};
-use super::reply::{COST, Caller, Part, ReplyTail};
+use super::reply::{COST, Part, ReplyTail, ResponseSender};
 use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
@@ -52,7 +52,7 @@ impl Relay<'_> {
     pub(crate) async fn stream(
         &mut self,
         mut answer: Response<PooledBody>,
-        mut caller: Caller,
+        mut caller: ResponseSender,
         upstream: &Upstream,
         sent: Pieces,
         began: Instant,
