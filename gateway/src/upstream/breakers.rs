@@ -8,6 +8,7 @@ use holdfast_client::admission::engine::link::breaker::Breaker;
 use holdfast_proto::ledger::ids::TenantId;
 use smol_str::SmolStr;
 
+use super::FailureReason;
 use crate::limits::{HEALTH_WINDOW, UPSTREAM_BREAKERS_MAX, UPSTREAM_FAILURES_MAX, UPSTREAM_PAUSE};
 
 /// Together with the model, this decides which breakers apply to a request.
@@ -112,17 +113,17 @@ impl Breakers {
         was_open
     }
 
-    /// `label` is the outcome of the attempt. Returns whether the failure has opened a breaker.
+    /// Returns whether the failure has opened a breaker.
     pub(super) fn record_failure(
         &mut self,
         kind: &RequestKind,
         model: &str,
-        label: &str,
+        reason: FailureReason,
         now_ms: u64,
     ) -> bool {
         let scope = Scope::Model { path: kind.path.clone(), model: model.into() };
         let mut has_opened = self.extend_streak(scope, &kind.tenant, now_ms);
-        if label == "unreachable" || (label == "late" && kind.runs_model) {
+        if reason == FailureReason::Unreachable || (reason == FailureReason::Late && kind.runs_model) {
             has_opened |= self.extend_streak(Scope::Upstream, &kind.tenant, now_ms);
         } else {
             self.streaks.retain(|streak| streak.scope != Scope::Upstream);
@@ -162,38 +163,38 @@ mod tests {
     }
 
     /// Two tenants have seen the model `m` fail on this path.
-    fn open(path: &str, label: &str) -> Breakers {
+    fn open(path: &str, reason: FailureReason) -> Breakers {
         let mut breakers = Breakers::default();
         for tenant in ["a", "b", "a", "b", "a"] {
-            breakers.record_failure(&kind(tenant, path), "m", label, 0);
+            breakers.record_failure(&kind(tenant, path), "m", reason, 0);
         }
         breakers
     }
 
     #[test]
     fn only_failures_without_a_response_move_other_paths_and_models() {
-        for (path, label, moves_all) in [
-            ("embed", "error", false),
-            ("embed", "no_answer", false),
-            ("embed", "late", true),
-            ("count", "late", false),
-            ("count", "unreachable", true),
+        for (path, reason, moves_all) in [
+            ("embed", FailureReason::Error, false),
+            ("embed", FailureReason::NoAnswer, false),
+            ("embed", FailureReason::Late, true),
+            ("count", FailureReason::Late, false),
+            ("count", FailureReason::Unreachable, true),
         ] {
-            let mut breakers = open(path, label);
-            assert!(breakers.would_block(&kind("c", path), "m", 1), "{path} {label}");
-            assert_eq!(breakers.would_block(&kind("c", path), "other", 1), moves_all, "{path} {label}");
-            assert_eq!(breakers.would_block(&kind("c", "chat"), "m", 1), moves_all, "{path} {label}");
+            let mut breakers = open(path, reason);
+            assert!(breakers.would_block(&kind("c", path), "m", 1), "{path} {reason:?}");
+            assert_eq!(breakers.would_block(&kind("c", path), "other", 1), moves_all, "{path} {reason:?}");
+            assert_eq!(breakers.would_block(&kind("c", "chat"), "m", 1), moves_all, "{path} {reason:?}");
         }
     }
 
     #[test]
     fn a_path_that_always_fails_does_not_use_up_the_trial_of_chats() {
-        for label in ["error", "unreachable"] {
-            let mut breakers = open("chat", label);
+        for reason in [FailureReason::Error, FailureReason::Unreachable] {
+            let mut breakers = open("chat", reason);
             breakers.claim_trial(&kind("a", "count"), "m", PAUSE_MS);
             assert!(!breakers.would_block(&kind("b", "chat"), "m", PAUSE_MS));
             breakers.claim_trial(&kind("a", "embed"), "m", PAUSE_MS);
-            breakers.record_failure(&kind("a", "embed"), "m", "error", PAUSE_MS);
+            breakers.record_failure(&kind("a", "embed"), "m", FailureReason::Error, PAUSE_MS);
             assert!(!breakers.would_block(&kind("b", "chat"), "m", PAUSE_MS));
             breakers.claim_trial(&kind("b", "chat"), "m", PAUSE_MS);
             assert!(breakers.would_block(&kind("c", "chat"), "m", PAUSE_MS));
@@ -202,10 +203,10 @@ mod tests {
 
     #[test]
     fn beside_a_busy_tenant_the_others_get_exactly_one_trial() {
-        let mut breakers = open("chat", "late");
+        let mut breakers = open("chat", FailureReason::Late);
         for now_ms in (1..10).map(|pauses| pauses * PAUSE_MS) {
             breakers.claim_trial(&kind("a", "chat"), "m", now_ms);
-            breakers.record_failure(&kind("a", "chat"), "m", "late", now_ms);
+            breakers.record_failure(&kind("a", "chat"), "m", FailureReason::Late, now_ms);
             assert!(!breakers.would_block(&kind("b", "chat"), "m", now_ms));
             breakers.claim_trial(&kind("b", "chat"), "m", now_ms);
             assert!(breakers.would_block(&kind("c", "chat"), "m", now_ms));
@@ -214,9 +215,9 @@ mod tests {
 
     #[test]
     fn invented_models_take_bounded_memory_and_close_no_breaker() {
-        let mut breakers = open("chat", "error");
+        let mut breakers = open("chat", FailureReason::Error);
         for model in 0..1_000 {
-            breakers.record_failure(&kind("c", "chat"), &model.to_string(), "error", 0);
+            breakers.record_failure(&kind("c", "chat"), &model.to_string(), FailureReason::Error, 0);
         }
         assert_eq!(breakers.streaks.len(), UPSTREAM_BREAKERS_MAX);
         assert!(breakers.would_block(&kind("b", "chat"), "m", 1));

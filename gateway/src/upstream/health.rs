@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use super::FailureReason;
 use super::answers::ListError;
 use crate::limits::{HEALTH_ATTEMPTS_MAX, HEALTH_WINDOW, OUTAGE_FAILURES_MIN};
 
@@ -28,8 +29,7 @@ struct Attempt {
 /// How an attempt has failed.
 #[derive(Clone, Copy)]
 pub(crate) struct FailureCause {
-    /// The label of the failure in metrics.
-    pub(crate) label: &'static str,
+    pub(crate) reason: FailureReason,
     /// 0: there was no response.
     pub(crate) status: u16,
     /// False for lists, token counts and other requests that the gateway forwards unread.
@@ -74,20 +74,19 @@ pub(crate) struct HealthSummary {
     pub(crate) down_since_ms: Option<u64>,
 }
 
-/// Whether an API key or its account may cause the failure with this label, even if the upstream itself works.
-pub(crate) fn is_of_account(label: &str) -> bool {
-    matches!(label, "overloaded" | "refused" | "no_credential")
-}
-
 impl FailureCause {
     pub(super) fn describe(self) -> String {
-        match (self.label, self.status) {
-            ("unreachable", _) => "it cannot be reached".to_owned(),
-            ("no_credential", _) => "the gateway gets no credential from its cloud".to_owned(),
-            ("late", _) => "it does not answer in time".to_owned(),
-            ("broken_off", _) | (_, 0) => "its responses break off".to_owned(),
-            ("refused", 403) => "it answers 403; check the permissions of its key or identity".to_owned(),
-            ("refused", status) => format!("it answers {status}; check its API key and its account"),
+        match (self.reason, self.status) {
+            (FailureReason::Unreachable, _) => "it cannot be reached".to_owned(),
+            (FailureReason::NoCredential, _) => "the gateway gets no credential from its cloud".to_owned(),
+            (FailureReason::Late, _) => "it does not answer in time".to_owned(),
+            (FailureReason::BrokenOff, _) | (_, 0) => "its responses break off".to_owned(),
+            (FailureReason::Refused, 403) => {
+                "it answers 403; check the permissions of its key or identity".to_owned()
+            }
+            (FailureReason::Refused, status) => {
+                format!("it answers {status}; check its API key and its account")
+            }
             (_, 404) => "it answers 404; check its URL".to_owned(),
             (_, 200..300) => "its responses have no answer".to_owned(),
             (_, status) => format!("it answers {status}"),
@@ -114,7 +113,7 @@ impl Health {
         self.push(Attempt { at: now, latency: Some(success.latency) });
         // A tenant's key says nothing about the shared key, and a list of models nothing about chats.
         let may_still_fail = |cause: FailureCause| {
-            (success.has_own_key && is_of_account(cause.label)) || (cause.runs_model && !success.runs_model)
+            (success.has_own_key && cause.reason.is_of_account()) || (cause.runs_model && !success.runs_model)
         };
         if !self.streak.is_some_and(|streak| may_still_fail(streak.cause)) {
             self.recover(now);
@@ -137,7 +136,8 @@ impl Health {
 
     pub(super) fn record_probe(&mut self, now: Instant, error: Option<&ListError>) {
         let Some(streak) = &mut self.streak else { return };
-        let was_unreachable = matches!(streak.cause.label, "unreachable" | "no_credential");
+        let was_unreachable =
+            matches!(streak.cause.reason, FailureReason::Unreachable | FailureReason::NoCredential);
         let shows_recovery = was_unreachable || streak.probe == ProbeValue::Reliable;
         // `None` means that the probe has succeeded, and status 0 that it got no response.
         match error.map(|error| error.status) {
@@ -156,7 +156,8 @@ impl Health {
 
     /// Whether the last attempt was refused for the gateway's credential or account. A 403 may be about one request only.
     pub(crate) fn is_credential_refused(&self) -> bool {
-        self.streak.is_some_and(|streak| streak.cause.label == "refused" && streak.cause.status != 403)
+        self.streak
+            .is_some_and(|streak| streak.cause.reason == FailureReason::Refused && streak.cause.status != 403)
     }
 
     /// Whether the last attempts have all failed, recently, and for another reason than a credential or an account.
@@ -164,7 +165,7 @@ impl Health {
         self.streak.is_some_and(|streak| {
             streak.count >= OUTAGE_FAILURES_MIN
                 && streak.last.elapsed() <= HEALTH_WINDOW
-                && !is_of_account(streak.cause.label)
+                && !streak.cause.reason.is_of_account()
         })
     }
 
@@ -213,10 +214,10 @@ mod tests {
         for (step, latency_ms) in steps.split(' ').zip(1..) {
             now += Duration::from_secs(30);
             let status = step.trim_start_matches('?').parse().unwrap_or(200);
-            let label = match status {
-                0 => "unreachable",
-                401 => "refused",
-                _ => "error",
+            let reason = match status {
+                0 => FailureReason::Unreachable,
+                401 => FailureReason::Refused,
+                _ => FailureReason::Error,
             };
             let error = ListError { status, problem: String::new() };
             match step {
@@ -230,7 +231,7 @@ mod tests {
                 ),
                 "?ok" => health.record_probe(now, None),
                 _ if step.starts_with('?') => health.record_probe(now, Some(&error)),
-                _ => health.record_failure(now, FailureCause { label, status, runs_model: true }),
+                _ => health.record_failure(now, FailureCause { reason, status, runs_model: true }),
             }
         }
         (health, now)

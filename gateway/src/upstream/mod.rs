@@ -6,6 +6,7 @@ mod breakers;
 pub(crate) mod candidates;
 mod clouds;
 mod error_texts;
+mod failure_reason;
 pub(crate) mod headers;
 mod health;
 mod keys;
@@ -56,7 +57,8 @@ use crate::metrics::gen_ai::provider_at;
 
 pub(crate) use answers::{TestResult, collect};
 pub(crate) use breakers::RequestKind;
-pub(crate) use health::{FailureCause, Success, is_of_account};
+pub(crate) use failure_reason::FailureReason;
+pub(crate) use health::{FailureCause, Success};
 pub(crate) use models::{RequestedModels, keep_allowed};
 pub(crate) use outages::OutageReporter;
 pub(crate) use quotas::report_unmatched_quotas;
@@ -389,11 +391,11 @@ impl Upstream {
         }
     }
 
-    /// Records that this upstream has failed. `label` is the outcome of the attempt.
-    pub(crate) fn record_failure(&self, kind: &RequestKind, model: &str, label: &str) {
+    /// Records that this upstream has failed.
+    pub(crate) fn record_failure(&self, kind: &RequestKind, model: &str, reason: FailureReason) {
         if self
             .breakers()
-            .is_some_and(|mut breakers| breakers.record_failure(kind, model, label, self.now_ms()))
+            .is_some_and(|mut breakers| breakers.record_failure(kind, model, reason, self.now_ms()))
         {
             let seconds = UPSTREAM_PAUSE.as_secs();
             tracing::warn!(

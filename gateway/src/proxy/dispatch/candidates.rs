@@ -20,7 +20,7 @@ use crate::proxy::admit::reserve::AdmittedRequest;
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
 use crate::proxy::relay::reply::{ReplyTail, ResponseSender};
 use crate::upstream::candidates::Candidate;
-use crate::upstream::{RequestKind, WaitScope, is_of_account};
+use crate::upstream::{FailureReason, RequestKind, WaitScope};
 
 /// How the attempts under one reservation have ended.
 enum RoundEnd {
@@ -186,16 +186,16 @@ fn blame_upstream(
     outcome: Outcome,
     retry_after: Option<Duration>,
 ) {
-    let Outcome::Failed(label) = outcome else { return };
+    let Outcome::Failed(reason) = outcome else { return };
     let turn = &round.turn;
 
     // The key or account of one tenant says nothing about the requests of others.
-    if is_of_account(label) && failed.upstream.has_key_of(&turn.tenant) {
+    if reason.is_of_account() && failed.upstream.has_key_of(&turn.tenant) {
         return;
     }
-    failed.upstream.record_failure(kind, failed.model(), label);
+    failed.upstream.record_failure(kind, failed.model(), reason);
     if let Some(wait) = retry_after.filter(|_| kind.runs_model) {
-        let scope = if label == "overloaded" {
+        let scope = if reason == FailureReason::Overloaded {
             WaitScope::Size(turn.cost)
         } else {
             WaitScope::Path(kind.path.clone())
@@ -208,7 +208,9 @@ fn blame_upstream(
 fn classify_error(outcome: Outcome, reply: &ErrorReply, may_still_run: bool) -> ErrorKind {
     match (outcome, reply) {
         _ if may_still_run => ErrorKind::Charged,
-        (Outcome::Failed(label), ErrorReply::Own(error)) if label != "refused" && error.allows_retry() => {
+        (Outcome::Failed(reason), ErrorReply::Own(error))
+            if reason != FailureReason::Refused && error.allows_retry() =>
+        {
             ErrorKind::Transient
         }
         _ => ErrorKind::Permanent,

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use crate::llm::is_error;
 use crate::proxy::relay::attempt::Relay;
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
-use crate::proxy::relay::reply::ReplyTail;
-use crate::upstream::{FailureCause, Success, Upstream, is_of_account};
+use crate::proxy::relay::reply::{ReplyTail, RequestOutcome};
+use crate::upstream::{FailureCause, FailureReason, Success, Upstream};
 
 pub(super) fn record_health(relay: &Relay<'_>, upstream: &Upstream, result: &AttemptResult, began: Instant) {
     let now = Instant::now();
@@ -23,23 +23,25 @@ pub(super) fn record_health(relay: &Relay<'_>, upstream: &Upstream, result: &Att
     let has_hung =
         !hang_threshold.is_zero() && latency >= hang_threshold && relay.tally.first_token.is_none();
     // The first value is how the attempt has ended at the upstream, the second how the reply to the caller ends. An arm
-    // that gives a label counts as a failure.
-    let label = match (result.outcome, result.last.outcome()) {
+    // that gives a reason counts as a failure.
+    let reason = match (result.outcome, result.last.outcome()) {
         // A problem with one tenant's own key or account says nothing about the upstream.
-        (Outcome::Failed(label), _) if has_own_key && is_of_account(label) => return,
-        (Outcome::Failed(_), _) if status == 0 && upstream.lacks_credential(relay.tenant) => "no_credential",
-        _ if status == 404 && is_wrong_url(relay, &result.last) => "error",
-        (Outcome::Failed(label) | Outcome::Declined(label @ "late"), _) => label,
-        (Outcome::Declined(label), _) if status == 403 && !has_own_key => label,
-        (_, "hung_up") if has_hung => "late",
-        (Outcome::Answered, "broken_off") => "broken_off",
-        (Outcome::Answered, "done") if (200..300).contains(&status) => {
+        (Outcome::Failed(reason), _) if has_own_key && reason.is_of_account() => return,
+        (Outcome::Failed(_), _) if status == 0 && upstream.lacks_credential(relay.tenant) => {
+            FailureReason::NoCredential
+        }
+        _ if status == 404 && is_wrong_url(relay, &result.last) => FailureReason::Error,
+        (Outcome::Failed(reason) | Outcome::Declined(reason @ FailureReason::Late), _) => reason,
+        (Outcome::Declined(reason), _) if status == 403 && !has_own_key => reason,
+        (_, RequestOutcome::HungUp) if has_hung => FailureReason::Late,
+        (Outcome::Answered, RequestOutcome::BrokenOff) => FailureReason::BrokenOff,
+        (Outcome::Answered, RequestOutcome::Done) if (200..300).contains(&status) => {
             return upstream.health().record_success(now, Success { latency, has_own_key, runs_model });
         }
         // A server may reject wrong requests although it cannot serve right ones.
         _ => return,
     };
-    upstream.health().record_failure(now, FailureCause { label, status, runs_model });
+    upstream.health().record_failure(now, FailureCause { reason, status, runs_model });
 }
 
 /// Whether a 404 says that the path of chats is missing. A provider's error about a model does not.

@@ -11,7 +11,7 @@ use super::start::Round;
 use crate::proxy::relay::attempt::{AttemptPosition, Relay};
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
 use crate::proxy::relay::outgoing::{AddedFields, UpstreamBody};
-use crate::proxy::relay::reply::{ReplyTail, ResponseSender};
+use crate::proxy::relay::reply::{ReplyTail, RequestOutcome, ResponseSender};
 use crate::proxy::usage::tally::UsageTally;
 use crate::spans;
 use crate::upstream::candidates::Candidate;
@@ -159,7 +159,7 @@ fn describe(relay: &Relay<'_>, span: &Span, began: Instant, outcome: Outcome, la
     span.record("holdfast.provider_id", non_empty(&trail.provider_id));
     span.record("http.response.status_code", (trail.status != 0).then_some(i64::from(trail.status)));
     if let Some(error) = last.error()
-        && last.outcome() != "hung_up"
+        && last.outcome() != RequestOutcome::HungUp
     {
         span.record("error.type", &*error).record("otel.status_code", "error");
     }

@@ -11,7 +11,7 @@ use super::Dispatch;
 use super::payer::Booking;
 use super::start::{Round, UnansweredAttempt};
 use crate::metrics::Fallback;
-use crate::proxy::relay::reply::ReplyTail;
+use crate::proxy::relay::reply::{ReplyTail, RequestOutcome};
 use crate::proxy::usage::trail::{Mark, Trail};
 use crate::spans;
 
@@ -109,7 +109,7 @@ impl Dispatch {
             round.ending = OperationEnd::guessed(round.tally.zero_tokens());
             round.tally.trail.free_attempts += 1;
         }
-        if last.outcome() == "hung_up" {
+        if last.outcome() == RequestOutcome::HungUp {
             round.tally.trail.mark(Mark::CallerLeft);
         } else if matches!(
             last,
@@ -172,7 +172,7 @@ impl Dispatch {
     }
 
     pub(super) fn count_outcome(&self, last: &ReplyTail) {
-        self.services.metrics.count(last.outcome());
+        self.services.metrics.count(last.outcome().label());
         spans::note(|span| _ = span.record("holdfast.attempts", i64::from(self.sent)));
     }
 }

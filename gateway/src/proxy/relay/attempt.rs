@@ -35,7 +35,7 @@ use crate::proxy::services::Services;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::tally::UsageTally;
 use crate::upstream::{
-    AcceptedFields, NoAnswer, RequestKind, Upstream, collect, is_optional_call, may_lack_path,
+    AcceptedFields, FailureReason, NoAnswer, RequestKind, Upstream, collect, is_optional_call, may_lack_path,
 };
 
 /// What one attempt uses of its request.
@@ -150,7 +150,7 @@ impl Relay<'_> {
                 return Failure::slow().into_attempt_result(caller);
             }
             Err(_) => {
-                return Failure { outcome: Outcome::Failed("late"), ..Failure::slow() }
+                return Failure { outcome: Outcome::Failed(FailureReason::Late), ..Failure::slow() }
                     .into_attempt_result(caller);
             }
         };
@@ -199,13 +199,15 @@ impl Relay<'_> {
                 } else {
                     "it cannot be reached"
                 };
-                Outcome::UNREACHABLE.into_free_failure(ErrorAnswer::bad_upstream(cause))
+                Outcome::Failed(FailureReason::Unreachable)
+                    .into_free_failure(ErrorAnswer::bad_upstream(cause))
             }
             NoAnswer::Lost(why) => {
                 self.log_span().in_scope(|| {
                     tracing::warn!(upstream = upstream.label(), why, "the upstream did not answer")
                 });
-                Outcome::Failed("lost").into_charged_failure(ErrorAnswer::bad_upstream("it did not answer"))
+                Outcome::Failed(FailureReason::Lost)
+                    .into_charged_failure(ErrorAnswer::bad_upstream("it did not answer"))
             }
             NoAnswer::Refused(why) => Outcome::GivenUp.into_free_failure(ErrorAnswer::invalid(&why)),
         }
@@ -273,7 +275,7 @@ impl Relay<'_> {
                         "an answer of the upstream did not arrive whole"
                     )
                 });
-                return cut_short(Outcome::Failed("broken_off"), broken_answer_error())
+                return cut_short(Outcome::Failed(FailureReason::BrokenOff), broken_answer_error())
                     .into_attempt_result(caller);
             }
         };
@@ -305,7 +307,7 @@ impl Relay<'_> {
 
         // A 403 without a provider's error object counts as a failure of the upstream.
         if is_forbidden && !is_error(&body) && !is_denied_by_aws(&head.headers) {
-            return Outcome::Failed("refused")
+            return Outcome::Failed(FailureReason::Refused)
                 .into_free_failure(ErrorAnswer::bad_upstream("it answered 403"))
                 .into_attempt_result(caller);
         }
@@ -332,7 +334,7 @@ impl Relay<'_> {
         let last = ReplyTail::Whole { caller, status: head.status, headers: head.headers, body };
         if is_declined {
             // Another upstream may take the request that this upstream refuses.
-            return Outcome::Declined("refused").into_attempt_result((ending, last));
+            return Outcome::Declined(FailureReason::Refused).into_attempt_result((ending, last));
         }
         self.record_answer(upstream);
         Outcome::Answered.into_attempt_result((ending, last))

@@ -16,7 +16,7 @@ use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::limits::PROVIDER_WAIT_MS_MAX;
 use crate::llm::{AccountError, Fault, ProviderError};
-use crate::upstream::Upstream;
+use crate::upstream::{FailureReason, Upstream};
 
 /// An attempt without an answer.
 pub(crate) struct Failure {
@@ -49,7 +49,7 @@ impl Failure {
     /// No content has come in time. A caller can make a model think for long, so this does not count against the upstream.
     pub(super) fn slow() -> Failure {
         let detail = "the upstream took too long to begin its answer; an estimate is charged until the real usage is known";
-        Outcome::Declined("late").into_charged_failure(ErrorAnswer::new(
+        Outcome::Declined(FailureReason::Late).into_charged_failure(ErrorAnswer::new(
             StatusCode::GATEWAY_TIMEOUT,
             "upstream_timeout",
             detail,
@@ -89,14 +89,16 @@ enum Retry {
 const fn consequences(fault: Fault) -> Option<(Outcome, Charge, Retry)> {
     Some(match fault {
         Fault::Request => return None,
-        Fault::Size => (Outcome::Declined("too_large"), Charge::Request, Retry::Never),
+        Fault::Size => (Outcome::Declined(FailureReason::TooLarge), Charge::Request, Retry::Never),
         Fault::Forbidden | Fault::Unknown => {
-            (Outcome::Declined("refused"), Charge::Nothing, Retry::After(None))
+            (Outcome::Declined(FailureReason::Refused), Charge::Nothing, Retry::After(None))
         }
-        Fault::Account => (Outcome::Failed("refused"), Charge::Nothing, Retry::Never),
-        Fault::RateLimit => (Outcome::Failed("overloaded"), Charge::Nothing, Retry::After(Some(1_000))),
-        Fault::Server => (Outcome::Failed("error"), Charge::Nothing, Retry::After(None)),
-        Fault::Lost => (Outcome::Failed("lost"), Charge::Hold, Retry::Never),
+        Fault::Account => (Outcome::Failed(FailureReason::Refused), Charge::Nothing, Retry::Never),
+        Fault::RateLimit => {
+            (Outcome::Failed(FailureReason::Overloaded), Charge::Nothing, Retry::After(Some(1_000)))
+        }
+        Fault::Server => (Outcome::Failed(FailureReason::Error), Charge::Nothing, Retry::After(None)),
+        Fault::Lost => (Outcome::Failed(FailureReason::Lost), Charge::Hold, Retry::Never),
     })
 }
 
@@ -191,7 +193,8 @@ impl Relay<'_> {
         }
         let failure = self.failure_of(fault, (head.status, &head.headers), &error, upstream);
         failure.unwrap_or_else(|| {
-            Outcome::Failed("error").into_free_failure(ErrorAnswer::bad_upstream("it refused the request"))
+            Outcome::Failed(FailureReason::Error)
+                .into_free_failure(ErrorAnswer::bad_upstream("it refused the request"))
         })
     }
 
@@ -210,11 +213,11 @@ impl Relay<'_> {
         Some(match error? {
             AccountError::Certain => {
                 upstream.log_refused_key(self.tenant, status);
-                Outcome::Failed("refused").into_free_failure(upstream_errors::make_account_error())
+                Outcome::Failed(FailureReason::Refused)
+                    .into_free_failure(upstream_errors::make_account_error())
             }
-            AccountError::Likely => {
-                Outcome::Declined("refused").into_free_failure(upstream_errors::make_account_error())
-            }
+            AccountError::Likely => Outcome::Declined(FailureReason::Refused)
+                .into_free_failure(upstream_errors::make_account_error()),
             AccountError::Echo => {
                 let detail = "the upstream refused the request, with a text of the request that reads like an error of an account";
                 let ending = OperationEnd::used(self.tally.zero_tokens());
@@ -256,7 +259,7 @@ impl Relay<'_> {
                 "the upstream sent status 200 without an answer of its API"
             )
         });
-        let outcome = Outcome::Failed("no_answer");
+        let outcome = Outcome::Failed(FailureReason::NoAnswer);
         let error = ErrorAnswer::bad_upstream("its response is no answer");
         let is_cut = body.starts_with(b"{") && serde_json::from_slice::<IgnoredAny>(body).is_err();
         // Remote tools may have run, although the response does not show it.

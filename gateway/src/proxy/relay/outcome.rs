@@ -6,6 +6,7 @@ use std::time::Duration;
 use holdfast_client::core::OperationEnd;
 
 use super::reply::ReplyTail;
+use crate::upstream::FailureReason;
 
 /// The end of an attempt at one upstream.
 pub(crate) struct AttemptResult {
@@ -22,7 +23,7 @@ impl AttemptResult {
     /// Whether the request may have reached the provider.
     pub(crate) fn was_sent(&self) -> bool {
         self.ending != OperationEnd::unused()
-            || !matches!(self.outcome, Outcome::GivenUp | Outcome::UNREACHABLE)
+            || !matches!(self.outcome, Outcome::GivenUp | Outcome::Failed(FailureReason::Unreachable))
     }
 }
 
@@ -33,16 +34,13 @@ pub(crate) enum Outcome {
     Answered,
     /// The attempt says nothing about the upstream: the caller hung up, the gateway is stopping, or the request cannot be sent.
     GivenUp,
-    /// The upstream has not served this request, and another one may take it. A caller can cause this, so it is no failure. The string
-    /// is the label in metrics.
-    Declined(&'static str),
-    /// The upstream failed. The string is the label of the failure in metrics.
-    Failed(&'static str),
+    /// The upstream has not served this request, and another one may take it. A caller can cause this, so it is no failure.
+    Declined(FailureReason),
+    /// The upstream failed.
+    Failed(FailureReason),
 }
 
 impl Outcome {
-    pub(super) const UNREACHABLE: Outcome = Outcome::Failed("unreachable");
-
     pub(crate) fn into_attempt_result(self, (ending, last): (OperationEnd, ReplyTail)) -> AttemptResult {
         AttemptResult { outcome: self, ending, last, retry_after: None }
     }
@@ -51,7 +49,7 @@ impl Outcome {
         match self {
             Outcome::Answered => "answered",
             Outcome::GivenUp => "given_up",
-            Outcome::Declined(word) | Outcome::Failed(word) => word,
+            Outcome::Declined(reason) | Outcome::Failed(reason) => reason.label(),
         }
     }
 }

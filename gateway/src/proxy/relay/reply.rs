@@ -62,25 +62,47 @@ pub(crate) enum ReplyTail {
     Whole { caller: ResponseSender, status: StatusCode, headers: HeaderMap, body: Bytes },
     /// The end of a stream.
     Stream { parts: mpsc::Sender<Part>, rest: Bytes, is_whole: bool },
-    /// The end of a stream that has failed, and has an error event. `code` is the outcome.
-    Cut { parts: mpsc::Sender<Part>, rest: Bytes, code: &'static str, has_content: bool },
+    /// The end of a stream that has failed, and has an error event.
+    Cut { parts: mpsc::Sender<Part>, rest: Bytes, outcome: RequestOutcome, has_content: bool },
+}
+
+/// How a request has ended for its caller.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RequestOutcome {
+    /// The caller has got a whole response of the provider, which may be a refusal.
+    Done,
+    HungUp,
+    BrokenOff,
+    /// The caller has got the gateway's error with this code.
+    Error(&'static str),
+}
+
+impl RequestOutcome {
+    /// The name in metrics.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            RequestOutcome::Done => "done",
+            RequestOutcome::HungUp => "hung_up",
+            RequestOutcome::BrokenOff => "broken_off",
+            RequestOutcome::Error(code) => code,
+        }
+    }
 }
 
 impl ReplyTail {
-    /// The outcome under which the request is counted.
-    pub(crate) fn outcome(&self) -> &'static str {
+    pub(crate) fn outcome(&self) -> RequestOutcome {
         match self {
-            ReplyTail::Nobody => "hung_up",
-            ReplyTail::Error(_, error) => error.code(),
+            ReplyTail::Nobody => RequestOutcome::HungUp,
+            ReplyTail::Error(_, error) => RequestOutcome::Error(error.code()),
             ReplyTail::Stream { is_whole: false, parts, .. }
             | ReplyTail::Cut { parts, has_content: true, .. }
                 if parts.is_closed() =>
             {
-                "hung_up"
+                RequestOutcome::HungUp
             }
-            ReplyTail::Stream { is_whole: false, .. } => "broken_off",
-            ReplyTail::Cut { code, .. } => code,
-            ReplyTail::Whole { .. } | ReplyTail::Stream { .. } => "done",
+            ReplyTail::Stream { is_whole: false, .. } => RequestOutcome::BrokenOff,
+            ReplyTail::Cut { outcome, .. } => *outcome,
+            ReplyTail::Whole { .. } | ReplyTail::Stream { .. } => RequestOutcome::Done,
         }
     }
 
@@ -98,7 +120,10 @@ impl ReplyTail {
             ReplyTail::Whole { status, .. } if !status.is_success() => {
                 Some(status.as_str().to_owned().into())
             }
-            _ => Some(self.outcome()).filter(|outcome| *outcome != "done").map(Cow::Borrowed),
+            _ => match self.outcome() {
+                RequestOutcome::Done => None,
+                outcome => Some(outcome.label().into()),
+            },
         }
     }
 

@@ -19,12 +19,12 @@ use self::passing::{End, StreamResult};
 use super::attempt::Relay;
 use super::failure::{Failure, broken_answer_error};
 use super::outcome::{AttemptResult, Outcome};
-use super::reply::{COST, Part, ReplyTail, ResponseSender};
+use super::reply::{COST, Part, ReplyTail, RequestOutcome, ResponseSender};
 use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
 use crate::llm::{Events, ExpectedFormat, Form, ProviderError, Seen, Verdict};
-use crate::upstream::Upstream;
+use crate::upstream::{FailureReason, Upstream};
 
 pub(crate) use comments::{begin_in_time, head_time, with_comments};
 
@@ -198,7 +198,7 @@ impl Relay<'_> {
             (Verdict::Answer, _) | (_, End::Abandoned | End::Stopping) => None,
             (_, End::InOrder) => Some(self.failure_without_answer(&[], upstream)),
             (_, End::Broken) => {
-                Some(Outcome::Failed("broken_off").into_charged_failure(broken_answer_error()))
+                Some(Outcome::Failed(FailureReason::BrokenOff).into_charged_failure(broken_answer_error()))
             }
             (_, End::Silent) => Some(Failure::slow()),
         }
@@ -217,7 +217,8 @@ impl Relay<'_> {
         } else {
             error.event(self.api, self.parsed.form, &passed.last_event).into()
         };
-        let last = ReplyTail::Cut { parts, rest, code: error.code(), has_content: false };
+        let last =
+            ReplyTail::Cut { parts, rest, outcome: RequestOutcome::Error(error.code()), has_content: false };
         outcome.into_attempt_result((ending, if passed.has_caller { last } else { ReplyTail::Nobody }))
     }
 
@@ -269,7 +270,12 @@ impl Relay<'_> {
         let StreamResult { seen, mut rest, end, own_error, has_caller, last_event, .. } = passed;
         if let Some(error) = own_error.filter(|_| has_caller && !is_encoded) {
             let rest = error.event(self.api, self.parsed.form, &[]).into();
-            return ReplyTail::Cut { parts, rest, code: error.code(), has_content: false };
+            return ReplyTail::Cut {
+                parts,
+                rest,
+                outcome: RequestOutcome::Error(error.code()),
+                has_content: false,
+            };
         }
         // A comment, which readers of events skip. It has no empty line of its own: some SDKs would make an event of that.
         if let Some(cost) = self.tally.cost_text(ending)
@@ -296,7 +302,7 @@ impl Relay<'_> {
             self.cut(parts, &rest, &last_event)
         } else if is_whole && seen.progress.has_error() {
             // The caller has got the provider's own error event.
-            ReplyTail::Cut { parts, rest, code: "broken_off", has_content: true }
+            ReplyTail::Cut { parts, rest, outcome: RequestOutcome::BrokenOff, has_content: true }
         } else {
             ReplyTail::Stream { parts, rest, is_whole }
         }
@@ -304,12 +310,12 @@ impl Relay<'_> {
 
     /// Ends a stream that has content with `rest` and an error event. `before`: the last event of the upstream.
     pub(crate) fn cut(&self, parts: mpsc::Sender<Part>, rest: &[u8], before: &[u8]) -> ReplyTail {
-        let (error, code) = if self.services.cut.is_cancelled() {
-            (ErrorAnswer::stopping(), ErrorAnswer::stopping().code())
+        let (error, outcome) = if self.services.cut.is_cancelled() {
+            (ErrorAnswer::stopping(), RequestOutcome::Error(ErrorAnswer::stopping().code()))
         } else {
-            (broken_answer_error(), "broken_off")
+            (broken_answer_error(), RequestOutcome::BrokenOff)
         };
         let rest = [rest, error.event(self.api, self.parsed.form, before).as_bytes()].concat().into();
-        ReplyTail::Cut { parts, rest, code, has_content: true }
+        ReplyTail::Cut { parts, rest, outcome, has_content: true }
     }
 }
