@@ -15,7 +15,7 @@ use holdfast_proto::ledger::command::Request;
 use serde_json::Value;
 
 use super::Dispatch;
-use super::acquire::AttemptPermit;
+use super::permit::AttemptPermit;
 use super::start::Round;
 use crate::answer::ErrorAnswer;
 use crate::llm::Api;

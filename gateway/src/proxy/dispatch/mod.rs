@@ -5,16 +5,16 @@
 //! A group of candidates has rank 0 if it is for the name that the caller has asked for, and a higher rank if it is for
 //! a fallback.
 
-mod acquire;
-mod asks;
-mod candidates;
+mod admit;
+mod attempt;
 mod errors;
 mod health;
+mod judge;
 mod legacy_estimate;
-mod legacy_wait;
+mod legacy_quota;
 mod lists;
 mod payer;
-mod send;
+mod permit;
 mod sent_body;
 mod settle;
 mod start;

@@ -16,7 +16,7 @@ use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
 use holdfast_proto::ledger::record::Lane;
 
 use super::Dispatch;
-use super::acquire::{AttemptNeeds, AttemptPermit};
+use super::permit::{AttemptNeeds, AttemptPermit};
 use crate::answer::{ErrorAnswer, RemainingQuota, Style};
 use crate::limits::RENEW_PAUSE_MIN;
 use crate::proxy::admit::likely::TokenHold;

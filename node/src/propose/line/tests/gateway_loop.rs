@@ -1,4 +1,4 @@
-//! The shares of two full upstreams, if many workers ask for both as a gateway does (`gateway/src/proxy/dispatch/asks.rs`).
+//! The shares of two full upstreams, if many workers ask for both as a gateway does (`gateway/src/proxy/dispatch/admit.rs`).
 
 use std::collections::BTreeSet;
 

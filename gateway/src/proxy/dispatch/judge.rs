@@ -13,8 +13,8 @@ use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
 
 use super::Dispatch;
-use super::acquire::{AttemptNeeds, AttemptPermit};
 use super::errors::{ErrorKind, ErrorReply};
+use super::permit::{AttemptNeeds, AttemptPermit};
 use super::start::Round;
 use crate::proxy::admit::reserve::AdmittedRequest;
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};

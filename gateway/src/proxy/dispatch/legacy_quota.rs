@@ -6,7 +6,7 @@ use std::time::Instant;
 use holdfast_client::admission::engine::AdmissionWaiter;
 
 use super::Dispatch;
-use super::acquire::CandidateWithQuota;
+use super::permit::CandidateWithQuota;
 use super::waiting::LineWait;
 use crate::proxy::admit::quota::{QuotaRequest, explain_quota_refusal};
 use crate::proxy::admit::waiting::Pause;
