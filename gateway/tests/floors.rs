@@ -29,9 +29,22 @@ const PROXY_FLOORS: Floors = Floors {
         &["usage"],
         &["stored"],
         &["relay", "receive"],
+        &["wait"],
         &["admit", "state"],
         &["dispatch"],
         &["mod"],
+    ],
+    for_tests: &[],
+};
+
+const DISPATCH_FLOORS: Floors = Floors {
+    modules: &[
+        &["errors"],
+        &["history", "verdict", "legacy_estimate"],
+        &["round", "legacy_quota"],
+        &["payer", "permit"],
+        &["lists", "sent_body", "health"],
+        &["admit", "start", "attempt", "judge", "settle", "task"],
     ],
     for_tests: &[],
 };
@@ -41,7 +54,7 @@ fn check_proxy_imports(path: &str, text: &str) -> Vec<String> {
     let text = text.replace("crate::", "outside::").replace("outside::proxy::", "crate::");
     let mut wrong = PROXY_FLOORS.check_imports(path, &text);
     let (code, _) = code_and_tests(&text);
-    if path.starts_with("admit/")
+    if (path.starts_with("admit/") || path == "wait.rs")
         && ["crate::", "super::"].iter().any(|root| names_after(&code, root).contains(&"relay"))
     {
         wrong.push(format!("{path} imports relay"));
@@ -64,6 +77,21 @@ fn imports_in_the_proxy_point_down() {
     ] {
         assert_eq!(check_proxy_imports(path, text), [format!("{path} imports {wanted}")]);
     }
+}
+
+#[test]
+fn only_the_loop_of_a_request_knows_its_steps() {
+    let check =
+        |path: &str, text: &str| DISPATCH_FLOORS.check_imports(path, &text.replace("crate::", "outside::"));
+    for (path, text) in sources() {
+        if let Some(path) = path.strip_prefix("proxy/dispatch/").filter(|path| *path != "mod.rs") {
+            assert_eq!(check(path, &text), [""; 0]);
+        }
+    }
+    assert_eq!(
+        check("judge.rs", "use super::{run, settle};"),
+        ["judge.rs imports run", "judge.rs imports settle"]
+    );
 }
 
 /// The modules of the providers' APIs in `llm/`.

@@ -1,11 +1,12 @@
 //! Forwarded requests: identify the caller, estimate, reserve, wait for a slot, forward, and settle.
 //!
-//! A folder uses only those in later rows. `gateway/FORWARDING.md` follows a chat through them.
+//! A module uses only those in later rows. `gateway/FORWARDING.md` follows a chat through them.
 //!
-//! | folder | job |
+//! | module | job |
 //! | --- | --- |
 //! | `dispatch` | the task of a request, its attempts, and its settlement |
 //! | `admit` | models, upstreams and the reservation; it does not use `relay` |
+//! | `wait` | lines, slots and pauses; it does not use `relay` |
 //! | `receive` | the caller, the path and the body; it does not use `relay` |
 //! | `relay` | one attempt at one upstream, and the reply |
 //! | `stored` | batches, background responses and stored ids |
@@ -22,6 +23,7 @@ mod services;
 mod state;
 mod stored;
 mod usage;
+mod wait;
 
 use axum::extract::Request;
 use axum::http::HeaderValue;

@@ -220,6 +220,13 @@ impl Candidates {
         self.left.iter_mut().find(|candidate| candidate.is_same_as(wanted))
     }
 
+    /// Notes that the quota of a candidate has refused the request.
+    pub(crate) fn mark_full(&mut self, candidate: &Candidate) {
+        if let Some(full) = self.find_mut(candidate) {
+            full.was_full = true;
+        }
+    }
+
     pub(crate) fn remove(&mut self, unwanted: &Candidate) {
         self.left.retain(|candidate| !candidate.is_same_as(unwanted));
     }

@@ -11,7 +11,6 @@ mod rates;
 mod refresh;
 pub(super) mod reserve;
 mod shorten;
-pub(super) mod waiting;
 
 use std::sync::Arc;
 
@@ -23,7 +22,6 @@ use tracing::Span;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use self::models::Models;
-use self::waiting::read_waiter;
 use super::receive::free_paths::costs_nothing;
 use super::receive::labels;
 use super::receive::parse::{IncomingRequest, RawRequest};
@@ -31,6 +29,7 @@ use super::request::parsed::ParsedRequest;
 use super::services::likely_permits::LikelyPermit;
 use super::services::{Services, readers};
 use super::stored::Store;
+use super::wait::read_waiter;
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::limits::LARGE_BODY_BYTES;
@@ -55,6 +54,12 @@ pub(super) struct RoutedRequest {
     runs_anywhere: bool,
     /// Whether the request costs nothing, and so must not bring new values of labels.
     pub(crate) is_free: bool,
+}
+
+impl RoutedRequest {
+    pub(super) fn services(&self) -> &Arc<Services> {
+        &self.store.services
+    }
 }
 
 /// Parses a request, and chooses where it goes. A large body is read on another thread, so that small requests do not wait for it.

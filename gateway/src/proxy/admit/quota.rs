@@ -143,7 +143,7 @@ impl QuotaRequest {
             return Ok(None);
         };
         let waiter = routed.waiter.as_ref();
-        match self.ask(candidate, &attempt, wait, waiter).await {
+        match self.reserve_and_start(candidate, &attempt, wait, waiter).await {
             // `Invalid` can mean that a new plan has just removed the route.
             Err(Refusal::Unavailable(_) | Refusal::Invalid(_))
                 if !waiter.is_some_and(AdmissionWaiter::has_waited) =>
@@ -154,7 +154,7 @@ impl QuotaRequest {
         }
     }
 
-    async fn ask(
+    async fn reserve_and_start(
         &self,
         candidate: &Candidate,
         attempt: &UpstreamAttempt,

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use holdfast_client::ReservationId;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::{
     AdmissionWaiter, AdmitOptions, Grant, OutageFallback, Owner, Refusal,
 };
+use holdfast_client::{ReservationId, Unit};
+use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::plan::{Price, Route};
 
@@ -18,7 +19,6 @@ use super::debt::admit_despite_debt;
 use super::likely::TokenHold;
 use super::quota::{QuotaRequest, explain_quota_refusal, limits_on};
 use super::rates::RateRequest;
-use super::waiting::{Pause, RefusalOrWait};
 use super::{RoutedRequest, shorten};
 use crate::answer::ErrorAnswer;
 use crate::llm::{estimator_digest, satisfies_estimator};
@@ -28,6 +28,7 @@ use crate::proxy::services::idempotency::Key;
 use crate::proxy::stored::batches;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::hold::find_prices;
+use crate::proxy::wait::Pause;
 use crate::upstream::FreeSlot;
 use crate::upstream::candidates::{Candidate, Group};
 
@@ -43,7 +44,7 @@ pub(crate) struct GroupRequest {
     pub(crate) is_lowered: bool,
     /// `None` if no rate gets an amount of its own.
     pub(crate) rates: Option<Box<RateRequest>>,
-    /// Set if the request may wait for a quota. Each ask then names its next attempt.
+    /// Set if the request may wait for a quota. Each reserve then names its next attempt.
     quota: Option<Box<QuotaRequest>>,
 }
 
@@ -55,6 +56,31 @@ pub(crate) struct AdmittedRequest {
     pub(crate) rate_hold: Option<Box<TokenHold>>,
     /// A slot at the first upstream, if the request has got one before its admission.
     pub(crate) free: Option<FreeSlot>,
+}
+
+/// The result of a reserve that the ledger has not admitted.
+pub(crate) enum RefusalOrWait {
+    /// The candidates of this group must not run.
+    Refused(ErrorAnswer),
+    /// The quota of this candidate is full, and the request has no position in its line.
+    Busy(ErrorAnswer),
+    Waiting(Pause),
+}
+
+impl RefusalOrWait {
+    /// The unit that is lacking, if the cause may be what an earlier reservation of the same request still holds.
+    /// Lowering that hold may then help.
+    pub(crate) fn find_held_unit(&self) -> Option<Unit> {
+        match self {
+            RefusalOrWait::Refused(refusal) if refusal.refusal_reason() == Some(Reason::Held) => {
+                refusal.unit()
+            }
+            RefusalOrWait::Refused(_) | RefusalOrWait::Busy(_) => None,
+            RefusalOrWait::Waiting(pause) => {
+                pause.rejection.as_ref().map(|rejection| rejection.unit).filter(|unit| *unit == Unit::Slots)
+            }
+        }
+    }
 }
 
 impl RoutedRequest {
@@ -112,7 +138,7 @@ impl RoutedRequest {
     }
 
     /// The parsed request with the models of a group. The last group takes the original, unless the request may need it
-    /// to ask again.
+    /// to reserve again.
     fn copy_for(&mut self, first: &Candidate) -> ParsedRequest {
         let mut parsed = if self.waiter.is_none()
             && self.candidates.iter().all(|candidate| candidate.group == first.group)
@@ -164,7 +190,7 @@ impl RoutedRequest {
         )
     }
 
-    /// Asks once for the amounts, so that the request can go to `candidate`. With `at_once`, the ledger starts the reservation
+    /// Reserves the amounts once, so that the request can go to `candidate`. With `at_once`, the ledger starts the reservation
     /// too. Also returns what the rates hold.
     pub(crate) async fn reserve(
         &mut self,
@@ -187,7 +213,7 @@ impl RoutedRequest {
         let IncomingRequest { head, labels, key, policy, .. } = &self.incoming;
         let key = key.map(Key::for_admission);
         let reserve = ReserveOptions {
-            // A request with a place names it in every ask, so that its admission frees its positions in other lines.
+            // A request with a place names it in every reserve, so that its admission frees its positions in other lines.
             wait: self
                 .waiter
                 .as_ref()
@@ -215,8 +241,9 @@ impl RoutedRequest {
 
         let refusal = match services.admission.admit(request, labels, options).await {
             Ok(grant) => {
-                let asked = rates.as_ref().zip(rate_amount);
-                let rate_hold = asked.and_then(|(rates, amount)| rates.find_hold(request, &grant, amount));
+                let requested = rates.as_ref().zip(rate_amount);
+                let rate_hold =
+                    requested.and_then(|(rates, amount)| rates.find_hold(request, &grant, amount));
                 self.likely_permit = permit.filter(|_| rate_hold.is_some() || has_next_attempt);
                 self.note_admission(candidate, grant.backing.id().filter(|_| has_next_attempt));
                 return Ok((grant, rate_hold));

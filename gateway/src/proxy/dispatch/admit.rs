@@ -1,217 +1,188 @@
-//! Asks the ledger until it admits the request for one candidate, or no candidate is left. Meanwhile the request holds nothing.
-//!
-//! If a quota stops an ask, the request also asks for the other working candidates of the same name, with the same place in line.
-//! It sends one ask at a time, and repeats each after its own pause.
-
-use std::sync::Arc;
-use std::time::Instant;
+//! The first step: reserves for the next candidate, and says what follows if the ledger does not admit it.
 
 use axum::http::StatusCode;
 
-use super::Dispatch;
-use super::waiting::LineWait;
-use crate::answer::ErrorAnswer;
-use crate::limits::FULL_QUOTA_PAUSE;
-use crate::proxy::admit::reserve::{AdmittedRequest, GroupRequest};
-use crate::proxy::admit::waiting::{Pause, RefusalOrWait};
+use super::history::History;
+use super::payer::Payer;
+use crate::proxy::admit::RoutedRequest;
+use crate::proxy::admit::reserve::{AdmittedRequest, GroupRequest, RefusalOrWait};
 use crate::proxy::relay::reply::ResponseSender;
-use crate::upstream::candidates::{Candidate, Candidates};
+use crate::proxy::state::CurrentProxy;
+use crate::proxy::wait::{Interruption, LineWait, NextReserve, Pause, StoppedCandidate};
+use crate::upstream::candidates::Candidate;
 
-/// What lasts from one ask to the next.
-#[derive(Default)]
-struct Asks {
-    /// The request for each group that was asked for.
+/// The result of one reserve.
+pub(super) enum Admission {
+    Granted(Box<AdmittedRequest>),
+    /// Another reserve follows at once.
+    Again,
+    /// Another reserve follows after this pause.
+    Wait(Box<Pause>),
+    /// All candidates have been refused, or have failed.
+    NoCandidate,
+}
+
+/// What lasts from one reserve to the next.
+pub(super) struct Admitter {
+    /// A request that waits follows the reloads of the configuration.
+    current: CurrentProxy,
+    has_reserved: bool,
+    /// The request for each group that was not admitted.
     estimates: Vec<GroupRequest>,
-    /// The candidates of one name that the request asks for in turn. Empty until a quota stops an ask.
-    stopped: Vec<StoppedCandidate>,
-    wait: Option<Box<LineWait>>,
+    line: LineWait,
 }
 
-struct StoppedCandidate {
-    candidate: Candidate,
-    since: Instant,
-    due: Instant,
-    /// The final refusal of its quota. `None` if the request stands in a line for it.
-    busy: Option<ErrorAnswer>,
+/// Whether a request that has waited could be judged like a new one.
+enum Refresh {
+    Done,
+    /// The ledger is unreachable.
+    Postponed(Pause),
 }
 
-impl Asks {
-    fn choose_next(&self, candidates: &mut Candidates) -> Option<Candidate> {
-        match self.find_due() {
-            Some(due) => Some(self.find_unasked(candidates).unwrap_or(&due.candidate).clone()),
-            None => candidates.choose_next().cloned(),
-        }
+impl Admitter {
+    pub(super) fn new(current: CurrentProxy) -> Admitter {
+        Admitter { current, has_reserved: false, estimates: Vec::new(), line: LineWait::default() }
     }
 
-    fn find_due(&self) -> Option<&StoppedCandidate> {
-        self.stopped.iter().min_by_key(|stopped| stopped.due)
-    }
-
-    fn find_unasked<'a>(&self, candidates: &'a Candidates) -> Option<&'a Candidate> {
-        let mut of_name = candidates.list_working(self.stopped.first()?.candidate.group.rank);
-        of_name.find(|other| !self.stopped.iter().any(|stopped| stopped.candidate.is_same_as(other)))
-    }
-
-    fn note_stop(&mut self, candidate: Candidate, due: Instant, busy: Option<ErrorAnswer>) {
-        match self.stopped.iter_mut().find(|stopped| stopped.candidate.is_same_as(&candidate)) {
-            Some(stopped) => {
-                stopped.due = due;
-                stopped.busy = busy;
-            }
-            None => self.stopped.push(StoppedCandidate { candidate, since: Instant::now(), due, busy }),
-        }
-    }
-}
-
-impl Dispatch {
-    /// Reserves for the next candidate that the ledger admits. `None`: no candidate is left, or the request has ended while it
-    /// waited.
-    pub(super) async fn admit_next(
+    /// Sends at most one reserve.
+    pub(super) async fn admit(
         &mut self,
-        mut caller: Option<&mut ResponseSender>,
-    ) -> Option<Box<AdmittedRequest>> {
-        let mut asks = Asks::default();
-        let hold = loop {
-            let pause = match self.ask_next(&mut asks).await {
-                Ok(Some(hold)) => {
-                    self.error.forget_uncounted_refusal();
-                    self.routed.candidates.commit_to(&hold.own.group);
-                    break Some(hold);
-                }
-                Ok(None) => {
-                    self.count_refusal();
-                    break None;
-                }
-                Err(None) => continue,
-                Err(Some(pause)) => pause,
-            };
-            self.routed.candidates.unassign();
-            Box::pin(self.pause(pause, &mut asks.wait, caller.as_deref_mut())).await?;
-        };
-        LineWait::end(asks.wait);
-        if let Some(waiter) = &mut self.routed.waiter {
-            waiter.end_wait();
-        }
-        hold
-    }
-
-    /// Sends one ask. `Ok(None)`: no candidate is left. `Err`: another ask must follow, after this pause.
-    async fn ask_next(&mut self, asks: &mut Asks) -> Result<Option<Box<AdmittedRequest>>, Option<Pause>> {
-        let has_asked = std::mem::replace(&mut self.has_asked, true);
-        if has_asked
-            && self.routed.waiter.is_some()
-            && !self.routed.candidates.is_empty()
-            && let Some(pause) = Box::pin(self.refresh(asks)).await
+        routed: &mut RoutedRequest,
+        history: &mut History,
+        payer: &mut Payer,
+    ) -> Admission {
+        let has_reserved = std::mem::replace(&mut self.has_reserved, true);
+        if has_reserved
+            && routed.waiter.is_some()
+            && !routed.candidates.is_empty()
+            && let Refresh::Postponed(pause) = Box::pin(self.refresh(routed, history)).await
         {
-            return Err(Some(pause));
+            return Admission::Wait(Box::new(pause));
         }
-        let Some(candidate) = asks.choose_next(&mut self.routed.candidates) else { return Ok(None) };
-        match self.ask(asks, &candidate).await {
-            Ok(hold) => Ok(Some(hold)),
-            Err(not_admitted) => Err(Box::pin(self.follow_up(asks, candidate, not_admitted)).await),
+        let Some(candidate) = self.line.choose_next(&mut routed.candidates) else {
+            count_refusal(routed, history, payer);
+            self.finish(routed);
+            return Admission::NoCandidate;
+        };
+        match self.reserve(routed, &candidate).await {
+            Ok(admitted) => {
+                history.was_admitted = true;
+                history.errors.forget_uncounted_refusal();
+                routed.candidates.commit_to(&admitted.own.group);
+                self.finish(routed);
+                Admission::Granted(admitted)
+            }
+            Err(not_admitted) => {
+                Box::pin(self.follow_up(routed, history, payer, candidate, not_admitted)).await
+            }
         }
     }
 
-    /// Brings the request up to date, or ends it if a new one would be refused. Returns a pause if that cannot be checked now.
-    async fn refresh(&mut self, asks: &mut Asks) -> Option<Pause> {
+    /// Waits in line until the next reserve is due.
+    pub(super) async fn wait(
+        &mut self,
+        pause: Box<Pause>,
+        routed: &mut RoutedRequest,
+        payer: &Payer,
+        caller: &mut ResponseSender,
+    ) -> Result<(), Interruption> {
+        routed.candidates.unassign();
+        Box::pin(self.line.pause(*pause, routed.services(), &routed.incoming, payer.exists(), caller)).await
+    }
+
+    /// Brings the request up to date. If a new one would be refused, no candidate is left.
+    async fn refresh(&mut self, routed: &mut RoutedRequest, history: &mut History) -> Refresh {
         let proxy = self.current.get();
-        match self.routed.refresh(&proxy.store, &self.attempts).await {
-            Ok(false) => return None,
-            Ok(true) => self.services = Arc::clone(&proxy.services),
+        match routed.refresh(&proxy.store, &history.attempts).await {
+            Ok(false) => return Refresh::Done,
+            Ok(true) => {}
             Err(error) => {
                 let waiter =
-                    self.routed.waiter.as_mut().filter(|_| error.status() == StatusCode::SERVICE_UNAVAILABLE);
+                    routed.waiter.as_mut().filter(|_| error.status() == StatusCode::SERVICE_UNAVAILABLE);
                 if let Some(length) = waiter.and_then(|waiter| waiter.pause_in_outage()) {
-                    return Some(Pause::in_outage(length));
+                    return Refresh::Postponed(Pause::in_outage(length));
                 }
-                self.routed.candidates.clear();
-                self.error.add_refusal(true, error);
+                routed.candidates.clear();
+                history.errors.add_refusal(true, error);
             }
         }
-        asks.estimates.clear();
-        asks.stopped.clear();
-        None
+        self.estimates.clear();
+        self.line.forget_candidates();
+        Refresh::Done
     }
 
-    async fn ask(
+    async fn reserve(
         &mut self,
-        asks: &mut Asks,
+        routed: &mut RoutedRequest,
         candidate: &Candidate,
     ) -> Result<Box<AdmittedRequest>, RefusalOrWait> {
-        let own = match asks.estimates.iter().position(|own| own.group == candidate.group) {
-            Some(at) => asks.estimates.swap_remove(at),
-            None => self.routed.estimate(candidate).await.map_err(RefusalOrWait::Refused)?,
+        let own = match self.estimates.iter().position(|own| own.group == candidate.group) {
+            Some(at) => self.estimates.swap_remove(at),
+            None => routed.estimate(candidate).await.map_err(RefusalOrWait::Refused)?,
         };
-        let free = self.routed.take_free_slot(&own, candidate);
-        match self.routed.reserve(&own, candidate, free.is_some()).await {
+        let free = routed.take_free_slot(&own, candidate);
+        match routed.reserve(&own, candidate, free.is_some()).await {
             Ok((grant, rate_hold)) => Ok(Box::new(AdmittedRequest { own, grant, rate_hold, free })),
             Err(not_admitted) => {
-                asks.estimates.push(own);
+                self.estimates.push(own);
                 Err(not_admitted)
             }
         }
     }
 
-    /// Notes why an ask was not admitted. Returns the pause before the next one.
+    /// Records why a reserve was not admitted, and decides when the next one follows.
     async fn follow_up(
         &mut self,
-        asks: &mut Asks,
+        routed: &mut RoutedRequest,
+        history: &mut History,
+        payer: &mut Payer,
         candidate: Candidate,
         not_admitted: RefusalOrWait,
-    ) -> Option<Pause> {
+    ) -> Admission {
         // This request's reservation for an earlier model may be in the way.
         if let Some(unit) = not_admitted.find_held_unit()
-            && self.make_room(unit).await
+            && payer.make_room(routed, history, unit).await
         {
-            return None;
+            return Admission::Again;
         }
-        let now = Instant::now();
-        let mut rejection = None;
-        match not_admitted {
+        let candidates = &mut routed.candidates;
+        let next = match not_admitted {
             RefusalOrWait::Refused(refusal) => {
-                self.skip_refused(&candidate.group, refusal);
-                let left = &self.routed.candidates;
-                asks.stopped.retain(|stopped| left.iter().any(|other| other.is_same_as(&stopped.candidate)));
+                history.record_refusal(candidates, &candidate.group, refusal);
+                self.line.plan_after_refusal(candidates)
             }
-            RefusalOrWait::Busy(error) => {
-                self.mark_full(&candidate);
-                asks.note_stop(candidate, now + FULL_QUOTA_PAUSE, Some(error));
-            }
-            RefusalOrWait::Waiting(pause) if asks.stopped.is_empty() && !pause.is_by_quota => {
-                return Some(pause);
-            }
-            RefusalOrWait::Waiting(pause) => {
-                if pause.is_by_quota {
-                    self.mark_full(&candidate);
+            RefusalOrWait::Busy(error) => self.line.plan_after_full_quota(candidates, candidate, error),
+            RefusalOrWait::Waiting(pause) => self.line.plan_after_pause(candidates, candidate, pause),
+        };
+        match next {
+            NextReserve::AtOnce => Admission::Again,
+            NextReserve::After(pause) => Admission::Wait(Box::new(pause)),
+            NextReserve::Without(full) => {
+                for StoppedCandidate { candidate, since, busy, .. } in full {
+                    candidates.remove(&candidate);
+                    if let Some(error) = busy {
+                        history.record_busy(candidates, &candidate, error, since);
+                    }
                 }
-                rejection = pause.rejection;
-                asks.note_stop(candidate, now + pause.length, None);
+                Admission::Again
             }
-        }
-
-        if asks.find_unasked(&self.routed.candidates).is_some() {
-            return None;
-        }
-        if asks.stopped.iter().all(|stopped| stopped.busy.is_some()) {
-            self.drop_busy(asks);
-        }
-        let length = asks.find_due()?.due.saturating_duration_since(now);
-        Some(Pause { length, rejection, is_by_quota: true })
-    }
-
-    fn mark_full(&mut self, candidate: &Candidate) {
-        if let Some(full) = self.routed.candidates.find_mut(candidate) {
-            full.was_full = true;
         }
     }
 
-    /// Gives up the candidates whose quotas have all refused. Fallbacks may follow.
-    fn drop_busy(&mut self, asks: &mut Asks) {
-        for StoppedCandidate { candidate, since, busy, .. } in asks.stopped.drain(..) {
-            self.routed.candidates.remove(&candidate);
-            if let Some(error) = busy {
-                self.note_busy(&candidate, error, since);
-            }
-        }
+    fn finish(&mut self, routed: &mut RoutedRequest) {
+        self.estimates = Vec::new();
+        self.line.end(routed.waiter.as_mut());
+    }
+}
+
+/// If a refusal has ended the request, the reports on traffic count it. With a payer, the request counts as that row's failure
+/// instead.
+fn count_refusal(routed: &RoutedRequest, history: &mut History, payer: &Payer) {
+    if let Some(uncounted) = history.errors.take_uncounted_refusal().filter(|_| !payer.exists()) {
+        routed.services().admission.count_refusal(
+            &uncounted.refusal,
+            &uncounted.request,
+            &routed.incoming.labels,
+        );
     }
 }

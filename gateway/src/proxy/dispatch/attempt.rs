@@ -1,13 +1,19 @@
-//! Sends a request to one candidate. Records the attempt in the metrics, in a tracing span, and in the trail.
+//! The step that sends a request to one candidate. It records the attempt in the metrics, in a tracing span, and in the trail.
 
 use std::time::Instant;
 
-use holdfast_client::{Slot, Unit, v1};
+use holdfast_client::admission::engine::Execution;
+use holdfast_client::{Slot, Unit};
 use tracing::Span;
 
-use super::Dispatch;
 use super::health::record_health;
-use super::start::Round;
+use super::history::History;
+use super::lists::{answer_with_list, is_own_list};
+use super::payer::Payer;
+use super::permit::AttemptPermit;
+use super::round::{FailedAttempt, Round};
+use super::sent_body::{fit_completion, take_prices};
+use crate::proxy::admit::RoutedRequest;
 use crate::proxy::relay::attempt::{AttemptPosition, Relay};
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
 use crate::proxy::relay::outgoing::{AddedFields, UpstreamBody};
@@ -17,98 +23,133 @@ use crate::spans;
 use crate::upstream::candidates::Candidate;
 use crate::upstream::{AcceptedFields, Upstream};
 
-impl Dispatch {
-    pub(super) async fn send(
-        &mut self,
-        round: &mut Round,
-        candidate: &Candidate,
-        slot: Slot,
-        caller: ResponseSender,
-    ) -> AttemptResult {
-        let upstream = &candidate.upstream;
-        let span = spans::attempt(&upstream.config.name);
-        spans::propagate(&span, &mut self.routed.incoming.head.headers);
-        let began = Instant::now();
-        if round.group.fallback().is_some() || self.sent > 0 {
-            spans::note(|request| {
-                request.record("holdfast.model", round.group.name.as_ref().map(|name| name.as_str()));
-                request.record(
-                    "holdfast.asked_model",
-                    round.group.fallback().map(|_| self.routed.incoming.model()),
-                );
-            });
-        }
-        self.take_prices(round, candidate);
-        self.fit_completion(round, candidate);
-        if round.may_use_less_than_held {
-            round.tally.below_hold =
-                round.tally.find_below_hold(&round.parsed, round.tally.price.as_deref(), &round.tally.prices);
-        }
-        let is_free = self.routed.is_free;
-        let mut relay = self.open_relay(round, candidate);
-        let mut result = send_adapted(&mut relay, upstream, caller).await;
-        // Many working upstreams lack the free paths, and many failing ones still serve them.
-        if !is_free {
-            record_health(&relay, upstream, &result, began);
-        }
-        if !span.is_disabled() {
-            describe(&relay, &span, began, result.outcome, &result.last);
-        }
-        // The attempt has only said that its usage is unknown.
-        if result.ending.estimated && result.ending.actual.is_empty() {
-            result.ending = round.tally.record_sent_request();
-        }
-        slot.finish(result.ending.actual.get(Unit::Tokens).unwrap_or(round.turn.cost).max(1));
-        if let Some(name) = upstream.label() {
-            self.services.metrics.count_attempt(name, result.outcome.label());
-        }
-        self.sent += 1;
-        if result.outcome != Outcome::Answered || !self.attempts.is_empty() {
-            self.note_attempt(candidate, result.outcome.label(), round.tally.trail.status, began);
-        }
-        result
-    }
+pub(super) enum Attempt {
+    /// The caller has got all of the answer but this.
+    Answered(ReplyTail),
+    /// The request must not go to any upstream.
+    NotSent(ReplyTail),
+    Failed(Box<FailedAttempt>),
+}
 
-    pub(super) fn note_attempt(&mut self, candidate: &Candidate, outcome: &str, status: u16, began: Instant) {
-        self.attempts.push(v1::UsageAttempt {
-            upstream: candidate.upstream.config.name.clone(),
-            model: candidate.model().to_owned(),
-            outcome: outcome.to_owned(),
-            status: status.into(),
-            duration_ms: u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX),
+pub(super) async fn attempt(
+    routed: &mut RoutedRequest,
+    history: &mut History,
+    payer: &Payer,
+    round: &mut Round,
+    execution: &Execution,
+    permit: AttemptPermit,
+    mut caller: ResponseSender,
+) -> Attempt {
+    if permit.is_first {
+        // A request that stores something at the provider first reserves its entries in the registry, where all
+        // gateways can find it.
+        if let (Some(stored), Execution::ByLedger(running)) = (&mut round.stored, execution)
+            && let Err(error) =
+                Box::pin(stored.reserve_entries(running, &permit.candidate.upstream, &round.tally)).await
+        {
+            return Attempt::NotSent(ReplyTail::Error(caller, error));
+        }
+        if is_own_list(routed, round, &permit.candidate, &mut caller).await {
+            return Attempt::Answered(Box::pin(answer_with_list(routed, round, permit, caller)).await);
+        }
+    }
+    let result = send(routed, history, payer, round, &permit.candidate, permit.slot, caller).await;
+    if let Some(quota) = permit.quota
+        && result.was_sent()
+    {
+        quota.settle(&result.ending, &round.tally);
+    }
+    if result.outcome != Outcome::Answered {
+        return Attempt::Failed(Box::new(FailedAttempt { candidate: permit.candidate, result }));
+    }
+    round.ending = result.ending;
+    Attempt::Answered(result.last)
+}
+
+async fn send(
+    routed: &mut RoutedRequest,
+    history: &mut History,
+    payer: &Payer,
+    round: &mut Round,
+    candidate: &Candidate,
+    slot: Slot,
+    caller: ResponseSender,
+) -> AttemptResult {
+    let upstream = &candidate.upstream;
+    let span = spans::attempt(&upstream.config.name);
+    spans::propagate(&span, &mut routed.incoming.head.headers);
+    let began = Instant::now();
+    if round.group.fallback().is_some() || history.sent > 0 {
+        spans::note(|request| {
+            request.record("holdfast.model", round.group.name.as_ref().map(|name| name.as_str()));
+            request.record("holdfast.asked_model", round.group.fallback().map(|_| routed.incoming.model()));
         });
     }
+    take_prices(routed, round, candidate);
+    fit_completion(routed, round, candidate);
+    if round.may_use_less_than_held {
+        round.tally.below_hold =
+            round.tally.find_below_hold(&round.parsed, round.tally.price.as_deref(), &round.tally.prices);
+    }
+    let is_free = routed.is_free;
+    let mut relay = open_relay(routed, payer, round, candidate);
+    let mut result = send_adapted(&mut relay, upstream, caller).await;
+    // Many working upstreams lack the free paths, and many failing ones still serve them.
+    if !is_free {
+        record_health(&relay, upstream, &result, began);
+    }
+    if !span.is_disabled() {
+        describe(&relay, &span, began, result.outcome, &result.last);
+    }
+    // The attempt has only said that its usage is unknown.
+    if result.ending.estimated && result.ending.actual.is_empty() {
+        result.ending = round.tally.record_sent_request();
+    }
+    slot.finish(result.ending.actual.get(Unit::Tokens).unwrap_or(round.turn.cost).max(1));
+    if let Some(name) = upstream.label() {
+        routed.services().metrics.count_attempt(name, result.outcome.label());
+    }
+    history.sent += 1;
+    if result.outcome != Outcome::Answered || !history.attempts.is_empty() {
+        history.record_attempt(candidate, result.outcome.label(), round.tally.trail.status, began);
+    }
+    result
+}
 
-    fn open_relay<'a>(&'a mut self, round: &'a mut Round, candidate: &'a Candidate) -> Relay<'a> {
-        let has_next = !self.routed.candidates.is_empty();
-        let position = AttemptPosition {
-            is_spare_upstream: !candidate.is_preferred,
-            is_spare_model: !self.routed.candidates.is_primary(&round.group),
-            earlier_may_run: self.may_have_run(round),
-            has_next,
-            may_send_again: has_next || candidate.may_retry(),
-        };
-        let incoming = &mut self.routed.incoming;
-        Relay {
-            services: &self.services,
-            head: &incoming.head,
-            parsed: &mut round.parsed,
-            tenant: &round.turn.tenant,
-            user: incoming.request.user.as_ref(),
-            api: incoming.api,
-            kind: &incoming.kind,
-            candidate_model: candidate.model(),
-            hides_usage: round.body.hides_usage,
-            body: &mut round.body,
-            original: &mut incoming.parsed,
-            reply: &mut round.reply,
-            memory: &mut incoming.memory,
-            position,
-            may_run_twice: round.may_run_twice,
-            unreported: 0,
-            stored: round.stored.as_deref_mut(),
-            tally: &mut round.tally,
-        }
+fn open_relay<'a>(
+    routed: &'a mut RoutedRequest,
+    payer: &Payer,
+    round: &'a mut Round,
+    candidate: &'a Candidate,
+) -> Relay<'a> {
+    let has_next = !routed.candidates.is_empty();
+    let position = AttemptPosition {
+        is_spare_upstream: !candidate.is_preferred,
+        is_spare_model: !routed.candidates.is_primary(&round.group),
+        earlier_may_run: round.unanswered.is_some() || payer.may_still_run(),
+        has_next,
+        may_send_again: has_next || candidate.may_retry(),
+    };
+    let incoming = &mut routed.incoming;
+    Relay {
+        services: &routed.store.services,
+        head: &incoming.head,
+        parsed: &mut round.parsed,
+        tenant: &round.turn.tenant,
+        user: incoming.request.user.as_ref(),
+        api: incoming.api,
+        kind: &incoming.kind,
+        candidate_model: candidate.model(),
+        hides_usage: round.body.hides_usage,
+        body: &mut round.body,
+        original: &mut incoming.parsed,
+        reply: &mut round.reply,
+        memory: &mut incoming.memory,
+        position,
+        may_run_twice: round.may_run_twice,
+        unreported: 0,
+        stored: round.stored.as_deref_mut(),
+        tally: &mut round.tally,
     }
 }
 

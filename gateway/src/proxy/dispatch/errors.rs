@@ -35,7 +35,7 @@ enum Stage {
 }
 
 /// What an attempt's error means for a retry by the caller.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ErrorKind {
     /// A retry may help.
     Transient,
@@ -92,29 +92,35 @@ impl ErrorChoice {
         });
     }
 
-    /// Returns whether this error is chosen.
-    pub(super) fn add_attempt(&mut self, is_primary: bool, kind: ErrorKind, reply: ErrorReply) -> bool {
+    /// Whether the caller would get the error of such an attempt, if no other one follows.
+    pub(super) fn would_choose_attempt(&self, is_primary: bool, kind: ErrorKind) -> bool {
+        self.would_choose(&Rank { is_primary, stage: Stage::Attempt }, kind)
+    }
+
+    pub(super) fn add_attempt(&mut self, is_primary: bool, kind: ErrorKind, reply: ErrorReply) {
         self.forget_uncounted_refusal();
         if let (ErrorKind::Transient, ErrorReply::Own(error)) = (kind, &reply) {
             let wait_ms = error.retry_after_ms().unwrap_or(RETRY_WAIT_MS.end);
             self.retry_wait_ms = self.retry_wait_ms.into_iter().chain([wait_ms]).min();
         }
-        self.add(RankedError { rank: Rank { is_primary, stage: Stage::Attempt }, kind, reply })
+        self.add(RankedError { rank: Rank { is_primary, stage: Stage::Attempt }, kind, reply });
     }
 
-    fn add(&mut self, new: RankedError) -> bool {
+    fn add(&mut self, new: RankedError) {
         self.uncounted_refusal = new.reply.find_uncounted_refusal().or(self.uncounted_refusal.take());
         self.has_failure |= new.rank.stage > Stage::Admission;
-        let is_better = self.best.as_ref().is_none_or(|best| {
-            // If there were no further candidate, the caller would have been told to try again. The error of a further
-            // candidate that cannot help must not replace this advice.
-            let hides_retry = best.kind == ErrorKind::Transient && new.kind == ErrorKind::Permanent;
-            new.rank > best.rank || (new.rank == best.rank && !hides_retry)
-        });
-        if is_better {
+        if self.would_choose(&new.rank, new.kind) {
             self.best = Some(Box::new(new));
         }
-        is_better
+    }
+
+    fn would_choose(&self, rank: &Rank, kind: ErrorKind) -> bool {
+        self.best.as_ref().is_none_or(|best| {
+            // If there were no further candidate, the caller would have been told to try again. The error of a further
+            // candidate that cannot help must not replace this advice.
+            let hides_retry = best.kind == ErrorKind::Transient && kind == ErrorKind::Permanent;
+            *rank > best.rank || (*rank == best.rank && !hides_retry)
+        })
     }
 
     pub(super) fn forget_uncounted_refusal(&mut self) {
@@ -138,14 +144,6 @@ impl ErrorChoice {
         })
     }
 
-    /// The error of a request that was never sent.
-    pub(super) fn take_own_error(&mut self) -> ErrorAnswer {
-        match self.take_best() {
-            Some(ErrorReply::Own(error)) => error,
-            _ => no_slot_error("no other one is left"),
-        }
-    }
-
     pub(super) fn reply_to(&mut self, caller: ResponseSender) -> ReplyTail {
         match self.take_best() {
             Some(ErrorReply::Own(error)) => ReplyTail::Error(caller, error),
@@ -153,7 +151,7 @@ impl ErrorChoice {
                 ReplyTail::Whole { caller, status, headers, body }
             }
             None if caller.is_closed() => ReplyTail::Nobody,
-            None => ReplyTail::Error(caller, self.take_own_error()),
+            None => ReplyTail::Error(caller, no_slot_error("no other one is left")),
         }
     }
 }
@@ -168,6 +166,7 @@ mod tests {
         let mut choice = ErrorChoice::default();
         choice.add_busy(true, busy_error("its quota is used up", Some(60_000)));
         choice.add_attempt(false, ErrorKind::Transient, ErrorReply::Own(ErrorAnswer::failed()));
-        assert_eq!(choice.take_own_error().retry_after_ms(), Some(1_000));
+        let Some(ErrorReply::Own(error)) = choice.take_best() else { panic!("no error is chosen") };
+        assert_eq!(error.retry_after_ms(), Some(1_000));
     }
 }

@@ -14,11 +14,11 @@ use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::command::Request;
 use serde_json::Value;
 
-use super::Dispatch;
 use super::permit::AttemptPermit;
-use super::start::Round;
+use super::round::Round;
 use crate::answer::ErrorAnswer;
 use crate::llm::Api;
+use crate::proxy::admit::RoutedRequest;
 use crate::proxy::relay::reply::{ReplyTail, ResponseSender};
 use crate::proxy::stored::batches::BatchCall;
 use crate::proxy::stored::call::StoredCall;
@@ -32,208 +32,192 @@ impl Round {
     }
 }
 
-impl Dispatch {
-    /// Whether the gateway itself makes the response, which is a list.
-    pub(super) async fn asks_for_list(
-        &self,
-        round: &Round,
-        first: &Candidate,
-        caller: &mut ResponseSender,
-    ) -> bool {
-        if self.lists_models() || round.object_list().is_some() {
-            return true;
+/// Whether the gateway itself makes the response, which is a list.
+pub(super) async fn is_own_list(
+    routed: &RoutedRequest,
+    round: &Round,
+    first: &Candidate,
+    caller: &mut ResponseSender,
+) -> bool {
+    if lists_models(routed) || round.object_list().is_some() {
+        return true;
+    }
+    let head = &routed.incoming.head;
+    let Some(model) = model_in_path(head.uri.path()) else { return false };
+    head.method == Method::GET && Box::pin(is_unlisted(routed, &model, first, caller)).await
+}
+
+/// Whether some candidate has this model only in its configuration.
+async fn is_unlisted(
+    routed: &RoutedRequest,
+    model: &str,
+    first: &Candidate,
+    caller: &mut ResponseSender,
+) -> bool {
+    let incoming = &routed.incoming;
+    let candidates = routed.candidates.iter().chain([first]);
+    let checks =
+        candidates.map(|one| one.upstream.has_unlisted_model(model, &incoming.request.tenant, incoming.api));
+    tokio::select! {
+        found = join_all(checks) => found.contains(&true),
+        () = caller.closed() => false,
+    }
+}
+
+pub(super) async fn answer_with_list(
+    routed: &mut RoutedRequest,
+    round: &mut Round,
+    permit: AttemptPermit,
+    caller: ResponseSender,
+) -> ReplyTail {
+    let (ending, last) = match round.object_list() {
+        Some((stored, call)) => list_objects(routed, stored, call, caller).await,
+        None => list_models(routed, permit, caller).await,
+    };
+    round.ending = ending;
+    last
+}
+
+/// Whether the request asks for a list that no single upstream has, or for an alias.
+fn lists_models(routed: &RoutedRequest) -> bool {
+    let upstreams = &routed.services().upstreams;
+    let path = routed.incoming.head.uri.path();
+    let needs_gateway_list = || {
+        !upstreams.is_only_one
+            || upstreams.have_aliases()
+            || routed.services().config.upstream.hosted.is_some()
+            || !routed.models.allowed.is_all()
+            || lacks_price(routed, "")
+    };
+    routed.incoming.head.method == Method::GET
+        && model_in_path(path)
+            .map_or_else(|| path == MODELS_PATH && needs_gateway_list(), |id| upstreams.is_alias(&id))
+}
+
+/// Whether the caller would be refused a provider's model because it has no price. An empty name stands for unknown models.
+fn lacks_price(routed: &RoutedRequest, model: &str) -> bool {
+    let route = if model.contains("embed") { "embeddings" } else { "chat.generate" };
+    let Ok(route) = route.parse() else { return false };
+    let request = Request { route, model: model.parse().ok(), ..routed.incoming.request.clone() };
+    let policy = &routed.incoming.policy;
+    let request = NamedRequest { plain: request, other_names: policy.list_other_names(model, &[model]) };
+    policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
+}
+
+/// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.
+async fn list_models(
+    routed: &mut RoutedRequest,
+    first: AttemptPermit,
+    mut caller: ResponseSender,
+) -> (OperationEnd, ReplyTail) {
+    let services = Arc::clone(routed.services());
+    let AttemptPermit { candidate, slot, .. } = first;
+    let candidates = routed.candidates.take_all().into_iter().chain([candidate]);
+    let mut upstreams = Vec::from_iter(candidates.map(|candidate| candidate.upstream));
+    upstreams.sort_by_key(|upstream| services.upstreams.position(upstream));
+
+    // Fetch the whole lists, even if the caller asks for one model.
+    let requested_model = model_in_path(routed.incoming.head.uri.path());
+    if let Some(list_path) = routed.incoming.api.all_models.or(requested_model.as_ref().map(|_| MODELS_PATH))
+    {
+        routed.incoming.head.uri = Uri::from_static(list_path);
+    }
+    let lists = tokio::select! {
+        biased;
+        lists = join_all(upstreams.iter().map(|upstream| models_of(routed, upstream))) => lists,
+        () = caller.closed() => return (OperationEnd::used(Amounts::NONE), ReplyTail::Nobody),
+        () = services.cut.cancelled() => return (OperationEnd::unused(), ReplyTail::Error(caller, ErrorAnswer::stopping())),
+    };
+    slot.finish(1);
+
+    // Keep the models that are offered, and that the caller has asked for.
+    let has_list = lists.iter().any(Option::is_some);
+    let lists = upstreams.iter().zip(lists);
+    let mut models: Vec<Value> = lists
+        .flat_map(|(upstream, list)| list_offered_models(routed, upstream, list.unwrap_or_default()))
+        .collect();
+    models.retain(|model| {
+        requested_model.as_ref().is_none_or(|requested_model| model["id"] == requested_model.as_str())
+    });
+    if models.is_empty() && (!has_list || requested_model.is_some()) {
+        let error = ErrorAnswer::bad_upstream("no list of models could be read");
+        return (OperationEnd::unused(), ReplyTail::Error(caller, error));
+    }
+
+    // Answer with the one model, or with the joined list.
+    let list = if requested_model.is_some() {
+        models.swap_remove(0)
+    } else {
+        join_model_lists(routed.incoming.api, models)
+    };
+    let json = HeaderValue::from_static("application/json");
+    let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
+    let body = Bytes::from(list.to_string());
+    (OperationEnd::used(Amounts::NONE), ReplyTail::Whole { caller, status: StatusCode::OK, headers, body })
+}
+
+/// Answers a request for a list of batches or files.
+async fn list_objects(
+    routed: &RoutedRequest,
+    stored: &StoredCall,
+    call: &BatchCall,
+    mut caller: ResponseSender,
+) -> (OperationEnd, ReplyTail) {
+    let page = tokio::select! {
+        biased;
+        page = stored.page(call) => page,
+        () = caller.closed() => return (OperationEnd::used(Amounts::NONE), ReplyTail::Nobody),
+        () = routed.services().cut.cancelled() => Err(ErrorAnswer::stopping()),
+    };
+    let body = match page {
+        Ok(page) => page.to_string().into(),
+        Err(error) => return (OperationEnd::unused(), ReplyTail::Error(caller, error)),
+    };
+    let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+    (OperationEnd::used(Amounts::NONE), ReplyTail::Whole { caller, status: StatusCode::OK, headers, body })
+}
+
+/// The models that an upstream lists. `None` if the upstream returns no list.
+async fn models_of(routed: &RoutedRequest, upstream: &Upstream) -> Option<Vec<Value>> {
+    let report = |why: &String| {
+        let upstream = upstream.label();
+        tracing::warn!(upstream, why, "the upstream gave no list of its models; the joined list lacks them");
+    };
+    upstream
+        .models(&routed.incoming.head, &routed.incoming.request.tenant, routed.incoming.api)
+        .await
+        .map_err(|error| error.problem)
+        .inspect_err(report)
+        .ok()
+}
+
+/// What the caller may name at an upstream that lists these models. An alias is described as its model is.
+fn list_offered_models(routed: &RoutedRequest, upstream: &Upstream, mut listed: Vec<Value>) -> Vec<Value> {
+    let config = &upstream.config;
+    // Google lists `models/NAME`, but callers, patterns and prices say `NAME`.
+    for model in &mut listed {
+        let id = model["id"].as_str().filter(|id| !routed.services().upstreams.serves(upstream, id));
+        if let Some(name) = id.and_then(|id| id.strip_prefix("models/")) {
+            model["id"] = name.into();
         }
-        let head = &self.routed.incoming.head;
-        let Some(model) = model_in_path(head.uri.path()) else { return false };
-        head.method == Method::GET && Box::pin(self.is_unlisted(&model, first, caller)).await
     }
-
-    /// Whether some candidate has this model only in its configuration.
-    async fn is_unlisted(&self, model: &str, first: &Candidate, caller: &mut ResponseSender) -> bool {
-        let incoming = &self.routed.incoming;
-        let candidates = self.routed.candidates.iter().chain([first]);
-        let checks = candidates
-            .map(|one| one.upstream.has_unlisted_model(model, &incoming.request.tenant, incoming.api));
-        tokio::select! {
-            found = join_all(checks) => found.contains(&true),
-            () = caller.closed() => false,
+    let describe = |(alias, model): (&String, &String)| {
+        let known = listed.iter().find(|listed| listed["id"] == model.as_str());
+        let mut described = known.cloned().unwrap_or_else(routed.incoming.api.unlisted_model);
+        described["id"] = alias.as_str().into();
+        if let Some(shown) = described.get_mut("display_name") {
+            *shown = alias.as_str().into();
         }
-    }
-
-    pub(super) async fn answer_with_list(
-        &mut self,
-        round: &mut Round,
-        permit: AttemptPermit,
-        caller: ResponseSender,
-    ) -> ReplyTail {
-        let (ending, last) = match round.object_list() {
-            Some((stored, call)) => self.list_objects(stored, call, caller).await,
-            None => self.list_models(permit, caller).await,
-        };
-        round.ending = ending;
-        last
-    }
-
-    /// Whether the request asks for a list that no single upstream has, or for an alias.
-    fn lists_models(&self) -> bool {
-        let upstreams = &self.services.upstreams;
-        let path = self.routed.incoming.head.uri.path();
-        let needs_gateway_list = || {
-            !upstreams.is_only_one
-                || upstreams.have_aliases()
-                || self.services.config.upstream.hosted.is_some()
-                || !self.routed.models.allowed.is_all()
-                || self.lacks_price("")
-        };
-        self.routed.incoming.head.method == Method::GET
-            && model_in_path(path)
-                .map_or_else(|| path == MODELS_PATH && needs_gateway_list(), |id| upstreams.is_alias(&id))
-    }
-
-    /// Whether the caller would be refused a provider's model because it has no price. An empty name stands for unknown models.
-    fn lacks_price(&self, model: &str) -> bool {
-        let route = if model.contains("embed") { "embeddings" } else { "chat.generate" };
-        let Ok(route) = route.parse() else { return false };
-        let request = Request { route, model: model.parse().ok(), ..self.routed.incoming.request.clone() };
-        let policy = &self.routed.incoming.policy;
-        let request = NamedRequest { plain: request, other_names: policy.list_other_names(model, &[model]) };
-        policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
-    }
-
-    /// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.
-    async fn list_models(
-        &mut self,
-        first: AttemptPermit,
-        mut caller: ResponseSender,
-    ) -> (OperationEnd, ReplyTail) {
-        let services = Arc::clone(&self.services);
-        let AttemptPermit { candidate, slot, .. } = first;
-        let candidates = self.routed.candidates.take_all().into_iter().chain([candidate]);
-        let mut upstreams = Vec::from_iter(candidates.map(|candidate| candidate.upstream));
-        upstreams.sort_by_key(|upstream| services.upstreams.position(upstream));
-
-        // Fetch the whole lists, even if the caller asks for one model.
-        let requested_model = model_in_path(self.routed.incoming.head.uri.path());
-        if let Some(list_path) =
-            self.routed.incoming.api.all_models.or(requested_model.as_ref().map(|_| MODELS_PATH))
-        {
-            self.routed.incoming.head.uri = Uri::from_static(list_path);
-        }
-        let lists = tokio::select! {
-            biased;
-            lists = join_all(upstreams.iter().map(|upstream| self.models_of(upstream))) => lists,
-            () = caller.closed() => return (OperationEnd::used(Amounts::NONE), ReplyTail::Nobody),
-            () = services.cut.cancelled() => return (OperationEnd::unused(), ReplyTail::Error(caller, ErrorAnswer::stopping())),
-        };
-        slot.finish(1);
-
-        // Keep the models that are offered, and that the caller has asked for.
-        let has_list = lists.iter().any(Option::is_some);
-        let lists = upstreams.iter().zip(lists);
-        let mut models: Vec<Value> = lists
-            .flat_map(|(upstream, list)| self.list_offered_models(upstream, list.unwrap_or_default()))
-            .collect();
-        models.retain(|model| {
-            requested_model.as_ref().is_none_or(|requested_model| model["id"] == requested_model.as_str())
-        });
-        if models.is_empty() && (!has_list || requested_model.is_some()) {
-            let error = ErrorAnswer::bad_upstream("no list of models could be read");
-            return (OperationEnd::unused(), ReplyTail::Error(caller, error));
-        }
-
-        // Answer with the one model, or with the joined list.
-        let list = if requested_model.is_some() {
-            models.swap_remove(0)
-        } else {
-            join_model_lists(self.routed.incoming.api, models)
-        };
-        let json = HeaderValue::from_static("application/json");
-        let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
-        let body = Bytes::from(list.to_string());
-        (
-            OperationEnd::used(Amounts::NONE),
-            ReplyTail::Whole { caller, status: StatusCode::OK, headers, body },
-        )
-    }
-
-    /// Answers a request for a list of batches or files.
-    async fn list_objects(
-        &self,
-        stored: &StoredCall,
-        call: &BatchCall,
-        mut caller: ResponseSender,
-    ) -> (OperationEnd, ReplyTail) {
-        let page = tokio::select! {
-            biased;
-            page = stored.page(call) => page,
-            () = caller.closed() => return (OperationEnd::used(Amounts::NONE), ReplyTail::Nobody),
-            () = self.services.cut.cancelled() => Err(ErrorAnswer::stopping()),
-        };
-        let body = match page {
-            Ok(page) => page.to_string().into(),
-            Err(error) => return (OperationEnd::unused(), ReplyTail::Error(caller, error)),
-        };
-        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-        (
-            OperationEnd::used(Amounts::NONE),
-            ReplyTail::Whole { caller, status: StatusCode::OK, headers, body },
-        )
-    }
-
-    /// The models that an upstream lists. `None` if the upstream returns no list.
-    async fn models_of(&self, upstream: &Upstream) -> Option<Vec<Value>> {
-        let report = |why: &String| {
-            let upstream = upstream.label();
-            tracing::warn!(
-                upstream,
-                why,
-                "the upstream gave no list of its models; the joined list lacks them"
-            );
-        };
-        upstream
-            .models(
-                &self.routed.incoming.head,
-                &self.routed.incoming.request.tenant,
-                self.routed.incoming.api,
-            )
-            .await
-            .map_err(|error| error.problem)
-            .inspect_err(report)
-            .ok()
-    }
-
-    /// What the caller may name at an upstream that lists these models. An alias is described as its model is.
-    fn list_offered_models(&self, upstream: &Upstream, mut listed: Vec<Value>) -> Vec<Value> {
-        let config = &upstream.config;
-        // Google lists `models/NAME`, but callers, patterns and prices say `NAME`.
-        for model in &mut listed {
-            let id = model["id"].as_str().filter(|id| !self.services.upstreams.serves(upstream, id));
-            if let Some(name) = id.and_then(|id| id.strip_prefix("models/")) {
-                model["id"] = name.into();
-            }
-        }
-        let describe = |(alias, model): (&String, &String)| {
-            let known = listed.iter().find(|listed| listed["id"] == model.as_str());
-            let mut described = known.cloned().unwrap_or_else(self.routed.incoming.api.unlisted_model);
-            described["id"] = alias.as_str().into();
-            if let Some(shown) = described.get_mut("display_name") {
-                *shown = alias.as_str().into();
-            }
-            described
-        };
-        let aliases: Vec<Value> = config.aliases.iter().map(describe).collect();
-        listed.retain(|model| model["id"].as_str().is_some_and(|id| !config.aliases.contains_key(id)));
-        let is_offered = |id: &str| {
-            self.services.upstreams.serves(upstream, id)
-                && self.routed.models.allowed.find_refusing_list(id, config.model_for(id)).is_none()
-                && !self.lacks_price(config.model_for(id))
-        };
-        aliases
-            .into_iter()
-            .chain(listed)
-            .filter(|model| model["id"].as_str().is_some_and(is_offered))
-            .collect()
-    }
+        described
+    };
+    let aliases: Vec<Value> = config.aliases.iter().map(describe).collect();
+    listed.retain(|model| model["id"].as_str().is_some_and(|id| !config.aliases.contains_key(id)));
+    let is_offered = |id: &str| {
+        routed.services().upstreams.serves(upstream, id)
+            && routed.models.allowed.find_refusing_list(id, config.model_for(id)).is_none()
+            && !lacks_price(routed, config.model_for(id))
+    };
+    aliases.into_iter().chain(listed).filter(|model| model["id"].as_str().is_some_and(is_offered)).collect()
 }
 
 /// One list in the caller's API. If several upstreams have a model, the first one describes it.

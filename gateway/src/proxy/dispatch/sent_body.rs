@@ -7,85 +7,83 @@ use holdfast_client::admission::engine::Execution;
 use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::plan::Price;
 
-use super::Dispatch;
-use super::start::Round;
+use super::round::Round;
+use crate::proxy::admit::RoutedRequest;
 use crate::proxy::request::prices::Prices;
 use crate::proxy::usage::trail::Mark;
 use crate::upstream::candidates::Candidate;
 
-impl Dispatch {
-    /// Takes the models that this candidate has for the request, with their prices.
-    pub(super) fn take_prices(&self, round: &mut Round, candidate: &Candidate) {
-        // A batch has the models of its lines.
-        if round.group.name.is_none() {
-            return;
-        }
-        let Some(before) = round.parsed.model.as_ref() else { return };
-        let model = candidate.model();
-        if model != before.as_str() {
-            round.tally.price = self.routed.incoming.policy.price(model).or(round.tally.price.take());
-            round.parsed.model = model.parse().ok();
-            round.tally.model.clone_from(&round.parsed.model);
-        }
-        round.tally.prices.others = self.list_further_prices(candidate);
-        // Without a price for each further model, the bill could not tell that the request lists some.
-        round.tally.prices.is_final = round.tally.prices.others.len() == self.routed.models.further.len()
-            && self.routed.incoming.policy.resolve(model).is_final;
+/// Takes the models that this candidate has for the request, with their prices.
+pub(super) fn take_prices(routed: &RoutedRequest, round: &mut Round, candidate: &Candidate) {
+    // A batch has the models of its lines.
+    if round.group.name.is_none() {
+        return;
     }
-
-    /// Gives the body the maximum that this candidate accepts, and the attempt the estimate of that body.
-    pub(super) fn fit_completion(&self, round: &mut Round, candidate: &Candidate) {
-        let form = round.parsed.form;
-        if form.bound_fields().is_empty() {
-            return;
-        }
-        round.body.is_for_substitute = self.routed.is_substitute(candidate);
-        let mut completion = round.completion;
-        if let Some(bound) = round.body.fit_bound(form, self.routed.find_output_max(candidate)) {
-            completion = completion.min(bound.saturating_mul(round.parsed.estimate.choices));
-            round.may_use_less_than_held = true;
-            round.tally.trail.mark(Mark::Shortened);
-        } else if !round.is_shortened {
-            round.tally.trail.unmark(Mark::Shortened);
-        }
-        round.parsed.estimate.completion = completion;
-        round.tally.estimate.completion = completion;
+    let Some(before) = round.parsed.model.as_ref() else { return };
+    let model = candidate.model();
+    if model != before.as_str() {
+        round.tally.price = routed.incoming.policy.price(model).or(round.tally.price.take());
+        round.parsed.model = model.parse().ok();
+        round.tally.model.clone_from(&round.parsed.model);
     }
+    round.tally.prices.others = list_further_prices(routed, candidate);
+    // Without a price for each further model, the bill could not tell that the request lists some.
+    round.tally.prices.is_final = round.tally.prices.others.len() == routed.models.further.len()
+        && routed.incoming.policy.resolve(model).is_final;
+}
 
-    fn list_further_prices(&self, candidate: &Candidate) -> Vec<(String, Arc<Price>)> {
-        let policy = &self.routed.incoming.policy;
-        let further = self.routed.models.further.iter().map(|name| candidate.upstream.config.model_for(name));
-        further.filter_map(|model| Some((model.to_owned(), policy.price(model)?))).collect()
+/// Gives the body the maximum that this candidate accepts, and the attempt the estimate of that body.
+pub(super) fn fit_completion(routed: &RoutedRequest, round: &mut Round, candidate: &Candidate) {
+    let form = round.parsed.form;
+    if form.bound_fields().is_empty() {
+        return;
     }
+    round.body.is_for_substitute = routed.is_substitute(candidate);
+    let mut completion = round.completion;
+    if let Some(bound) = round.body.fit_bound(form, routed.find_output_max(candidate)) {
+        completion = completion.min(bound.saturating_mul(round.parsed.estimate.choices));
+        round.may_use_less_than_held = true;
+        round.tally.trail.mark(Mark::Shortened);
+    } else if !round.is_shortened {
+        round.tally.trail.unmark(Mark::Shortened);
+    }
+    round.parsed.estimate.completion = completion;
+    round.tally.estimate.completion = completion;
+}
 
-    /// Lowers the hold to the most that the changed body may use, at `first` or at a later candidate of the round. Otherwise
-    /// the request would pay for the original body if this gateway is lost.
-    pub(super) async fn lower_hold_to_body(
-        &self,
-        round: &mut Round,
-        execution: &mut Execution,
-        first: &Candidate,
-    ) {
-        let policy = &self.routed.incoming.policy;
-        if !policy.can_lower_holds() {
-            return;
-        }
-        let below_hold_at = |candidate: &Candidate| {
-            let price = policy.price(candidate.model()).or_else(|| round.tally.price.clone());
-            let prices = Prices { others: self.list_further_prices(candidate), ..round.tally.prices.clone() };
-            round.tally.find_below_hold(&round.parsed, price.as_deref(), &prices)
-        };
-        let mut most = below_hold_at(first);
-        for candidate in self.routed.candidates.in_group(&round.group) {
-            most = raise_to(most, below_hold_at(candidate));
-        }
-        if let Some((rate_hold, tokens)) = round.rate_hold.as_mut().zip(most.get(Unit::Tokens)) {
-            rate_hold.lower_to(tokens);
-        }
-        if !most.is_empty() {
-            // If this fails, only a crash makes the request pay more.
-            execution.lower_hold(&self.services.admission, most).await;
-        }
+fn list_further_prices(routed: &RoutedRequest, candidate: &Candidate) -> Vec<(String, Arc<Price>)> {
+    let policy = &routed.incoming.policy;
+    let further = routed.models.further.iter().map(|name| candidate.upstream.config.model_for(name));
+    further.filter_map(|model| Some((model.to_owned(), policy.price(model)?))).collect()
+}
+
+/// Lowers the hold to the most that the changed body may use, at `first` or at a later candidate of the round. Otherwise
+/// the request would pay for the original body if this gateway is lost.
+pub(super) async fn lower_hold_to_body(
+    routed: &RoutedRequest,
+    round: &mut Round,
+    execution: &mut Execution,
+    first: &Candidate,
+) {
+    let policy = &routed.incoming.policy;
+    if !policy.can_lower_holds() {
+        return;
+    }
+    let below_hold_at = |candidate: &Candidate| {
+        let price = policy.price(candidate.model()).or_else(|| round.tally.price.clone());
+        let prices = Prices { others: list_further_prices(routed, candidate), ..round.tally.prices.clone() };
+        round.tally.find_below_hold(&round.parsed, price.as_deref(), &prices)
+    };
+    let mut most = below_hold_at(first);
+    for candidate in routed.candidates.in_group(&round.group) {
+        most = raise_to(most, below_hold_at(candidate));
+    }
+    if let Some((rate_hold, tokens)) = round.rate_hold.as_mut().zip(most.get(Unit::Tokens)) {
+        rate_hold.lower_to(tokens);
+    }
+    if !most.is_empty() {
+        // If this fails, only a crash makes the request pay more.
+        execution.lower_hold(&routed.services().admission, most).await;
     }
 }
 

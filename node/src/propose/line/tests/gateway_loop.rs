@@ -1,4 +1,4 @@
-//! The shares of two full upstreams, if many workers ask for both as a gateway does (`gateway/src/proxy/dispatch/admit.rs`).
+//! The shares of two full upstreams, if many workers ask for both as a gateway does (`gateway/src/proxy/wait.rs`).
 
 use std::collections::BTreeSet;
 
