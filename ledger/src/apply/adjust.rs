@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::adjust::{Adjust, AdjustmentReceipt};
 use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;
-use crate::apply::reserve::no_plan_refusal;
+use crate::apply::request_checks::no_plan_refusal;
 use crate::book::accounts::lineage::LineageOutput;
 use crate::book::{Book, CountChange, has_matching_scope};
 use crate::event::EventKind;

@@ -2,7 +2,7 @@
 
 use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;
-use crate::apply::reserve::no_plan_refusal;
+use crate::apply::request_checks::no_plan_refusal;
 use crate::book::{Book, CountChange, RowKind, hash_freeze};
 use crate::command::Freeze;
 use crate::event::EventKind;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use crate::answer::{Answer, Reason, Refusal, Rejection, Tier};
 use crate::apply::invalid;
-use crate::apply::reserve::{NewLineages, no_plan_refusal};
-use crate::book::{Book, Path, tier_after_using};
+use crate::apply::request_checks::no_plan_refusal;
+use crate::book::{Book, NewLineages, Path, tier_after_using};
 use crate::command::Request;
 use crate::event::EventKind;
 use crate::exact::Exact;

@@ -47,7 +47,8 @@ mod renew;
 mod report;
 mod report_traffic;
 mod report_unknown;
-pub(crate) mod reserve;
+pub(crate) mod request_checks;
+mod reserve;
 mod resolve_dispute;
 mod resolve_unknown;
 mod retire_member;
@@ -301,7 +302,7 @@ impl Book {
     }
 
     /// A reservation's state now.
-    fn current_state(&self, row: &BookReservation) -> State {
+    pub(crate) fn current_state(&self, row: &BookReservation) -> State {
         row.state_at(self.header.clock_ms)
     }
 

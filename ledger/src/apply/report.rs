@@ -7,9 +7,8 @@
 use std::sync::Arc;
 
 use crate::answer::{Refusal, Tier};
-use crate::apply::reserve::Admission;
 use crate::apply::{CommandOutcome, invalid};
-use crate::book::{Book, Ceiling, Legs, Path};
+use crate::book::{Admission, Book, Ceiling, Legs, Path};
 use crate::command::{Report, Reserve, Sender};
 use crate::ids::OperationId;
 use crate::labels::SentLabels;

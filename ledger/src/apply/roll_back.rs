@@ -3,7 +3,7 @@
 use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;
 use crate::apply::publish_plan::NewGeneration;
-use crate::apply::reserve::no_plan_refusal;
+use crate::apply::request_checks::no_plan_refusal;
 use crate::book::Book;
 use crate::command::RollBack;
 use crate::query::RolledBack;

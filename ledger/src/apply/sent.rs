@@ -3,7 +3,7 @@
 
 use crate::answer::Refusal;
 use crate::apply::CommandOutcome;
-use crate::apply::reserve::check_gateway_options;
+use crate::apply::request_checks::check_gateway_options;
 use crate::book::{Book, IdRow};
 use crate::capacity::ReserveOptions;
 use crate::command::{Command, Sender};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;
-use crate::apply::reserve::no_plan_refusal;
+use crate::apply::request_checks::no_plan_refusal;
 use crate::book::{Book, Version};
 use crate::event::EventKind;
 use crate::labels::{AmountVersion, KEY, LineageId, MODEL, REGION, ROUTE, SetAmount};

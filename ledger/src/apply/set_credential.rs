@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::invalid;
-use super::reserve::no_plan_refusal;
+use super::request_checks::no_plan_refusal;
 use crate::answer::{Answer, Refusal};
 use crate::book::Book;
 use crate::command::{RemoveCredential, SetCredential, SetKey};

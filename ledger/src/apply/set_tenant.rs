@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;
-use crate::apply::reserve::no_plan_refusal;
+use crate::apply::request_checks::no_plan_refusal;
 use crate::book::{Book, hash_tenant};
 use crate::command::SetTenant;
 use crate::event::EventKind;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::answer::{Refusal, Tier};
 use crate::apply::CommandOutcome;
-use crate::apply::reserve::{Admission, check_form, find_unit_over_reservation_max, no_plan_refusal};
-use crate::book::{Book, Legs, Path};
+use crate::apply::request_checks::{check_form, find_unit_over_reservation_max, no_plan_refusal};
+use crate::book::{Admission, Book, Legs, Path};
 use crate::capacity::ReserveOptions;
 use crate::command::{Request, Reserve};
 use crate::record::Lane;

@@ -121,6 +121,8 @@ pub(crate) use plans::calendars::MissingEpochBounds;
 pub(crate) use plans::generations::has_matching_scope;
 pub(crate) use plans::versions::Version;
 pub(crate) use reservations::judge::{LineageRequest, amounts_at_full_rate, judge, tier_after_using};
+pub(crate) use reservations::legs::NewLineages;
+pub(crate) use reservations::new_row::Admission;
 pub(crate) use reservations::paths::{Path, PathLeg};
 pub(crate) use reservations::rates::cut_rate_tokens;
 pub(crate) use reservations::row::{BookReservation, Legs, can_share};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::answer::{Refusal, State, Tier};
-use crate::apply::reserve::{check_form, check_gateway_options, no_plan_refusal};
+use crate::apply::request_checks::{check_form, check_gateway_options, no_plan_refusal};
 use crate::book::plans::generations::resolve_amount_source;
 use crate::book::{Book, IdRow, LineageRequest, Path, amounts_at_full_rate, cut_rate_tokens, judge};
 use crate::capacity::ReserveOptions;

@@ -1,13 +1,18 @@
 //! The table of reservations. It has the open ones, and ended ones that are remembered to answer retries. Each is
 //! stored in a compact form (`packed.rs`). The submodules decide on new reservations and keep the indexes.
 
+mod freezes;
+mod grant;
 pub(super) mod holds;
 pub(crate) mod judge;
 pub(super) mod keys;
+pub(super) mod legs;
+pub(super) mod new_row;
 mod operation_text;
 pub(super) mod packed;
 pub(super) mod paths;
 pub(super) mod rates;
+mod repeats;
 pub(super) mod row;
 pub(super) mod shadow;
 pub(super) mod sums;

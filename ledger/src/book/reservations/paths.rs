@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 use crate::answer::{Hold, Refusal};
 use crate::apply::invalid;
-use crate::apply::reserve::{check_form, check_request, no_plan_refusal, no_route_refusal};
+use crate::apply::request_checks::{check_form, check_request, no_plan_refusal, no_route_refusal};
 use crate::book::accounts::names::LineageNames;
 use crate::book::plans::generations::Generations;
 use crate::book::store::index_hash::{hash_more, hash_names};

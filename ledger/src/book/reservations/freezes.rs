@@ -1,0 +1,69 @@
+//! Finds the freeze that stops a request.
+
+use crate::book::{Book, Path, RowKind};
+use crate::labels::Labels;
+use crate::plan::OtherNames;
+use crate::record::{Freeze, FreezeScope};
+
+impl Book {
+    /// The freeze that applies to requests on a path.
+    pub(crate) fn find_freeze_for_path(&self, path: &Path) -> Option<&Freeze> {
+        if self.freezes.is_empty() || path.upstream.is_some() {
+            return None;
+        }
+        let subject = &path.subject;
+        let of_route =
+            FreezeScope::of_route(subject.tenant.clone(), subject.user.clone(), subject.route.clone());
+        self.find_widest_freeze(
+            &FreezeScope { model: path.model.clone(), region: path.region.clone(), ..of_route },
+            &path.other_names,
+            &path.labels,
+        )
+    }
+
+    /// The widest freeze that covers requests with exactly these names and labels. It may name any name of the model.
+    pub(crate) fn find_widest_freeze(
+        &self,
+        request: &FreezeScope,
+        other_names: &OtherNames,
+        labels: &Labels,
+    ) -> Option<&Freeze> {
+        if self.derived.shares.row_count(Some(&request.tenant), RowKind::Freeze) == 0 {
+            return None;
+        }
+        [Labels::NONE]
+            .into_iter()
+            .chain(labels.iter_single_labels())
+            .find_map(|label| self.find_freeze_with_label(request, other_names, label))
+    }
+
+    /// As [`Book::find_widest_freeze`], among the freezes with exactly this label.
+    fn find_freeze_with_label(
+        &self,
+        request: &FreezeScope,
+        other_names: &OtherNames,
+        label: Labels,
+    ) -> Option<&Freeze> {
+        // A freeze without a user, a model or a region covers all of them. So each is tried as `None` first.
+        let mut key = (request.clone(), label);
+        for user in iter_none_then_value(&request.user) {
+            key.0.user = user;
+            let names = other_names.all_names(request.model.as_ref()).cloned();
+            for model in std::iter::once(None).chain(names.map(Some)) {
+                key.0.model = model;
+                for region in iter_none_then_value(&request.region) {
+                    key.0.region = region;
+                    if let Some(freeze) = self.freezes.get(&key) {
+                        return Some(freeze);
+                    }
+                }
+            }
+        }
+        None
+    }
+}
+
+/// Yields `None`, and then the value if there is one.
+fn iter_none_then_value<T: Clone>(value: &Option<T>) -> impl Iterator<Item = Option<T>> {
+    std::iter::once(None).chain(value.clone().map(Some))
+}

@@ -1,0 +1,95 @@
+//! Decides how much of a request its lineages grant. `judge.rs` has the rules for one amount on one lineage.
+
+use crate::answer::{Refusal, Tier};
+use crate::book::{Book, LineageRequest, NewLineages, Path, amounts_at_full_rate, cut_rate_tokens, judge};
+use crate::capacity::ReserveOptions;
+use crate::command::Request;
+use crate::record::Lineage;
+use crate::unit::Amounts;
+
+impl Book {
+    /// What the path's rates hold, if they have an amount of their own.
+    #[inline]
+    pub(crate) fn find_rate_tokens(
+        &self,
+        path: &Path,
+        request: &Request,
+        options: &ReserveOptions,
+        unopened: &NewLineages,
+    ) -> Option<u64> {
+        let rates = self.list_lineages(path, unopened).filter(|(leg, _)| leg.is_rate);
+        cut_rate_tokens(request, options, rates.map(|(_, lineage)| lineage))
+    }
+
+    /// The path's lineages with the amount that is requested of each.
+    pub(crate) fn list_lineage_requests<'a>(
+        &'a self,
+        path: &'a Path,
+        amounts: &'a Amounts,
+        rate_tokens: Option<u64>,
+        unopened: &'a NewLineages,
+    ) -> impl Iterator<Item = LineageRequest<'a>> + Clone {
+        self.list_lineages(path, unopened).map(move |(leg, lineage)| LineageRequest {
+            lineage,
+            amount: leg.select_amount(amounts, rate_tokens),
+            held_before: leg
+                .row_index()
+                .map_or(0, |row_index| self.held_on_earlier_accounts(row_index, lineage)),
+        })
+    }
+
+    /// The amounts that are granted, and their tier. If there is a minimum, a limit refuses only if it cannot give that.
+    pub(crate) fn grant(
+        &self,
+        path: &Path,
+        requested: &Amounts,
+        rate_tokens: Option<u64>,
+        request: &Request,
+        options: &ReserveOptions,
+        unopened: &NewLineages,
+    ) -> Result<(Amounts, Tier), Refusal> {
+        if request.minimum.is_empty() {
+            return Ok((*requested, self.judge_path(path, requested, rate_tokens, unopened)?));
+        }
+        // A rate that holds `rate_tokens` holds the same whatever is granted, so it never reduces the grant.
+        let reducing = self
+            .list_lineages(path, unopened)
+            .filter(|(leg, _)| !leg.is_rate || rate_tokens.is_none())
+            .map(|(_, lineage)| lineage);
+        // With this option, a momentary shortage of a rate limit does not reduce the grant.
+        if options.full_rate {
+            let granted = amounts_at_full_rate(request, reducing);
+            return Ok((granted, self.judge_path(path, &granted, rate_tokens, unopened)?));
+        }
+        self.judge_path(path, &request.amounts_least(), rate_tokens, unopened)?;
+        let granted = most_that_fits(requested, &request.minimum, reducing);
+        Ok((granted, self.judge_path(path, &granted, rate_tokens, unopened)?))
+    }
+
+    pub(crate) fn judge_path(
+        &self,
+        path: &Path,
+        amounts: &Amounts,
+        rate_tokens: Option<u64>,
+        unopened: &NewLineages,
+    ) -> Result<Tier, Refusal> {
+        let lineage_requests = self.list_lineage_requests(path, amounts, rate_tokens, unopened);
+        let freeze = self.find_freeze_for_path(path);
+        judge(lineage_requests, freeze, self.header.clock_ms, self.header.generation, &self.calendars)
+    }
+}
+
+/// For each unit with a minimum, the smallest amount available on any of the lineages, up to the requested amount. The caller
+/// has checked that the minimum fits.
+fn most_that_fits<'a>(
+    requested: &Amounts,
+    minimum: &Amounts,
+    lineages: impl Iterator<Item = &'a Lineage>,
+) -> Amounts {
+    let mut granted = *requested;
+    for lineage in lineages.filter(|lineage| minimum.get(lineage.unit).is_some()) {
+        let fitting = granted.get(lineage.unit).map(|wanted| lineage.clamp_to_available(wanted));
+        granted.set(lineage.unit, fitting);
+    }
+    granted
+}
