@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::answer::{Answer, Correction, Estimate, Refusal};
 use crate::apply::CommandOutcome;
+use crate::apply::context::CommandContext;
 use crate::apply::settle::{check_reserved, state_after_settlement};
 use crate::book::{Book, BookReservation};
 use crate::command::Correct;
@@ -13,16 +14,21 @@ use crate::dispute::Excess;
 use crate::exact::Exact;
 use crate::record::Leg;
 use crate::unit::{Amounts, Unit};
+use crate::usage::Details;
 use crate::usage::reversal::Obstacle;
 
 impl Book {
-    pub(super) fn apply_correct(&mut self, correct: &Correct) -> Result<CommandOutcome, Refusal> {
+    pub(super) fn apply_correct(
+        &mut self,
+        correct: &Correct,
+        context: &CommandContext<'_>,
+    ) -> Result<CommandOutcome, Refusal> {
         let (row_index, row) = self.require_reservation(correct.id)?;
         self.check_operation(&row, &correct.operation)?;
         let state = self.current_state(&row);
         let Some(ended) = &row.ended else { return Err(Refusal::WrongState { state }) };
         let actual = corrected_amounts(&row, &ended.actual, &correct.actual)?;
-        self.correct_usage(row_index, row, actual)
+        self.correct_usage(row_index, row, actual, context.details)
     }
 
     /// Replaces the usage of a reservation that has ended.
@@ -31,6 +37,7 @@ impl Book {
         row_index: u32,
         mut row: BookReservation,
         actual: Amounts,
+        details: &Details,
     ) -> Result<CommandOutcome, Refusal> {
         let state = self.current_state(&row);
         let before = row.ended.as_ref().map_or(Amounts::NONE, |ended| ended.actual);
@@ -63,7 +70,7 @@ impl Book {
         self.derived.sums.remove_reservation(&row);
         row.extras_mut().estimate = Some(Estimate { correction });
         let receipt = self.store_corrected_end(row_index, &mut row, state_after_settlement(&debt));
-        self.add_reservation_end_row(&row, Arc::clone(&receipt), (before, disputed));
+        self.add_reservation_end_row(&row, Arc::clone(&receipt), (before, disputed), details);
         if let Some(breach) = breach {
             self.freeze_after_breach(&row, &breach, &actual);
         }

@@ -84,11 +84,9 @@ impl Book {
             }
         }
         let request = issue.subject.request(issue.amounts);
-        let (cache_index, mut path) =
-            self.derived.paths.lend(&self.generations, &request, other_names, SentLabels::none())?;
-        let answer = self.issue_on_path(&mut path, issue, start, known);
-        self.derived.paths.give_back(cache_index, path);
-        answer
+        self.with_path(&request, other_names, SentLabels::none(), |book, path| {
+            book.issue_on_path(path, issue, start, known)
+        })
     }
 
     /// Only the latest process of a gateway gets shards, and only with a signing key of the book.

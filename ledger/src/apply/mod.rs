@@ -5,6 +5,7 @@
 
 use crate::adjust::Adjust;
 use crate::answer::{Answer, Refusal, State};
+use crate::apply::context::{CommandContext, Shortcuts};
 use crate::book::{Book, BookReservation, IdRow, MissingEpochBounds};
 use crate::capacity::ReserveOptions;
 use crate::command::{
@@ -16,10 +17,9 @@ use crate::dispute::ResolveDispute;
 use crate::event::Act;
 use crate::exact::Exact;
 use crate::ids::{ActorName, OperationId, ReservationId};
-use crate::labels::{Labels, SentLabels, SetAmount, SetTenantLabels};
+use crate::labels::{SentLabels, SetAmount, SetTenantLabels};
 use crate::limits::{ID_AHEAD_MS, LABEL_BYTES_PER_COST};
 use crate::member::RetireMember;
-use crate::plan::OtherNames;
 use crate::registry::WriteEntry;
 use crate::rules::{
     LABELS_NEED, MEMBER_CHANGES, MODEL_NAMES, NEIGHBOURS, Need, ONE_BILL, RECORD_NEED, REGISTRY,
@@ -34,6 +34,7 @@ mod add_runs;
 mod adjust;
 mod advance_webhook;
 mod close_shard;
+pub(crate) mod context;
 mod correct;
 mod freeze;
 mod issue_shard;
@@ -54,7 +55,6 @@ mod resolve_unknown;
 mod retire_member;
 mod reverse;
 mod roll_back;
-mod sent;
 mod set_amount;
 mod set_credential;
 mod set_shard_key;
@@ -74,23 +74,21 @@ pub use lower_hold::LowerHold;
 
 // `table.rs` explains the entries. Who may send a command is in `proto/src/access.rs`.
 table::commands! {
-    |book, it|
+    |book, it, context, shortcuts|
     /// Hold amounts on every limit that applies, or on none.
     Reserve(Reserve) {
-        apply: book.apply_reserve(it, SentLabels::none(), ReserveOptions::none(), false),
-        needs: None,
-        actor: None,
-        reservation: it.id,
-        cost: 2,
+        apply: book.apply_reserve(it, context, shortcuts), needs: None, actor: None, reservation: it.id, cost: 2,
     }
     /// RESERVED → STARTED, binding an operation id.
-    Start(Start) { apply: book.apply_start(it), needs: None, actor: None, reservation: it.id, cost: 0 }
+    Start(Start) {
+        apply: book.apply_start(it, shortcuts), needs: None, actor: None, reservation: it.id, cost: 0,
+    }
     /// End a started reservation with its actual amounts.
-    Settle(Settle) { apply: book.apply_settle(it, None), needs: None, actor: None, reservation: it.id }
+    Settle(Settle) { apply: book.apply_settle(it, context), needs: None, actor: None, reservation: it.id }
     /// End a reservation that was not started, or leave a tombstone for an id that the book does not know.
-    Release(Release) { apply: book.apply_release(it, None), needs: None, actor: None, reservation: it.id }
+    Release(Release) { apply: book.apply_release(it, context), needs: None, actor: None, reservation: it.id }
     /// Replace the usage of an estimated settlement by that of the operation's receipt, once.
-    Correct(Correct) { apply: book.apply_correct(it), needs: None, actor: None, reservation: it.id }
+    Correct(Correct) { apply: book.apply_correct(it, context), needs: None, actor: None, reservation: it.id }
     /// Extend the hold TTL or the usage deadline.
     Renew(Renew) { apply: book.apply_renew(it), needs: None, actor: None, reservation: it.id }
     /// Lower what a started reservation holds, without ending it.
@@ -106,11 +104,11 @@ table::commands! {
     }
     /// An operator says what an operation with unknown usage used: USAGE_UNKNOWN ends.
     ResolveUnknown(ResolveUnknown) {
-        apply: book.apply_resolve_unknown(it), needs: None, actor: Some(&mut it.actor), reservation: it.id,
+        apply: book.apply_resolve_unknown(it, context), needs: None, actor: Some(&mut it.actor), reservation: it.id,
     }
     /// Book usage that happened without a hold, whatever is left.
     Report(Box<Report>) {
-        apply: book.apply_report(it, SentLabels::none(), OtherNames::none(), None),
+        apply: book.apply_report(it, context),
         needs: needs_version(NEIGHBOURS, "a report of usage"),
         actor: None,
         reservation: it.id,
@@ -145,14 +143,16 @@ table::commands! {
         actor: Some(&mut it.actor),
     }
     /// An operator stops admissions for a subject and route.
-    Freeze(Freeze) { apply: book.apply_freeze(it, Labels::NONE), needs: None, actor: Some(&mut it.actor) }
+    Freeze(Freeze) {
+        apply: book.apply_freeze(it, context.labels.all()), needs: None, actor: Some(&mut it.actor),
+    }
     /// Lift a freeze.
     Unfreeze(Unfreeze) {
-        apply: Ok(book.apply_unfreeze(it, Labels::NONE)), needs: None, actor: Some(&mut it.actor),
+        apply: Ok(book.apply_unfreeze(it, context.labels.all())), needs: None, actor: Some(&mut it.actor),
     }
     /// Book an operator's adjustment.
     Adjust(Box<Adjust>) {
-        apply: book.apply_adjust(it, Labels::none()), needs: None, actor: Some(&mut it.actor),
+        apply: book.apply_adjust(it, &context.labels.all()), needs: None, actor: Some(&mut it.actor),
     }
     /// Take back a booking, whole or in part.
     Reverse(Box<Reverse>) {
@@ -190,7 +190,7 @@ table::commands! {
     }
     /// Issue an emergency shard, or extend it and fill it up.
     IssueShard(Box<IssueShard>) {
-        apply: book.apply_issue_shard(it, OtherNames::none()),
+        apply: book.apply_issue_shard(it, &context.options.other_names),
         needs: need_of_shards(),
         actor: if let ShardHolder::Limiter { actor, .. } = &mut it.holder { Some(actor) } else { None },
     }
@@ -259,20 +259,25 @@ impl From<Answer> for CommandOutcome {
 }
 
 impl Book {
-    pub(crate) fn apply_command(&mut self, command: &Command) -> CommandOutcome {
+    pub(crate) fn apply_command(&mut self, command: &Command, shortcuts: &mut Shortcuts) -> CommandOutcome {
         if let Some(refusal) = self.check_rules(command) {
             return Answer::Refused(refusal).into();
         }
-        self.dispatch(command).unwrap_or_else(|refusal| Answer::Refused(refusal).into())
+        let (command, context) = CommandContext::unpack(command, self.header.rules_version);
+        if context.caller().is_some() && self.changes_gateway_reservation(command) {
+            return Answer::Refused(Refusal::RunByGateway).into();
+        }
+        self.dispatch(command, &context, shortcuts).unwrap_or_else(|refusal| Answer::Refused(refusal).into())
     }
 
-    /// The result of a command that has `row` at hand. Saves unpacking the row again for its receipt.
-    pub(crate) fn answer_with_receipt(&self, row: &BookReservation) -> CommandOutcome {
-        if self.derived.is_quiet {
-            CommandOutcome::Unread
-        } else {
-            Answer::Reservation(row.receipt(self.header.clock_ms).into()).into()
+    /// Whether a command would change a reservation whose request a gateway runs itself. No caller may do that. A reserve or a
+    /// report with such an id is only a repeat.
+    fn changes_gateway_reservation(&self, command: &Command) -> bool {
+        if matches!(command, Command::Reserve(_) | Command::Report(_)) {
+            return false;
         }
+        let found = command.reservation().and_then(|id| self.find_by_id(id));
+        matches!(found, Some(IdRow::Reservation(row_index)) if self.reservations.get(row_index).is_run_by_gateway())
     }
 
     /// The answer to a command, with the receipt of its reservation.

@@ -3,6 +3,7 @@
 
 use crate::answer::{Answer, Refusal, State};
 use crate::apply::CommandOutcome;
+use crate::apply::context::CommandContext;
 use crate::book::{Book, Ceiling, IdRow};
 use crate::command::Release;
 use crate::ids::{ReservationId, TenantId};
@@ -10,23 +11,29 @@ use crate::record::Tombstone;
 use crate::unit::Amounts;
 
 impl Book {
-    /// `tenant`: that of the caller, if it is known.
     pub(super) fn apply_release(
         &mut self,
         release: &Release,
-        tenant: Option<&TenantId>,
+        context: &CommandContext<'_>,
     ) -> Result<CommandOutcome, Refusal> {
         let row_index = match self.find_by_id(release.id) {
             Some(IdRow::Reservation(row_index)) => row_index,
             Some(IdRow::Tombstone(_)) => return Ok(Answer::Tombstone { id: release.id }.into()),
-            None => return self.leave_tombstone(release.id, tenant),
+            None => return self.leave_tombstone(release.id, context.caller()),
         };
         let mut row = self.reservations.get(row_index);
         match self.current_state(&row) {
             State::Reserved | State::Expiring => {
                 let legs = self.touch_legs(&row)?;
                 self.end_legs(release.id, &legs, &Amounts::NONE);
-                Ok(self.end_reservation(row_index, &mut row, State::Released, Amounts::NONE, Amounts::NONE))
+                Ok(self.end_reservation(
+                    row_index,
+                    &mut row,
+                    State::Released,
+                    Amounts::NONE,
+                    Amounts::NONE,
+                    context.details,
+                ))
             }
             State::Released => Ok(CommandOutcome::Reservation(row_index)),
             state => Err(Refusal::WrongState { state }),

@@ -7,12 +7,11 @@
 use std::sync::Arc;
 
 use crate::answer::{Refusal, Tier};
+use crate::apply::context::CommandContext;
 use crate::apply::{CommandOutcome, invalid};
-use crate::book::{Admission, Book, Ceiling, Legs, Path};
+use crate::book::{Admission, Book, Ceiling, HoldTimes, Legs, Path};
 use crate::command::{Report, Reserve, Sender};
 use crate::ids::OperationId;
-use crate::labels::SentLabels;
-use crate::plan::OtherNames;
 use crate::record::Lane;
 use crate::rules::ONE_BILL;
 use crate::shadow::{ShadowDecision, Undecided};
@@ -22,9 +21,7 @@ impl Book {
     pub(super) fn apply_report(
         &mut self,
         report: &Report,
-        labels: &SentLabels,
-        other_names: &OtherNames,
-        by: Option<&Sender>,
+        context: &CommandContext<'_>,
     ) -> Result<CommandOutcome, Refusal> {
         let id = report.id;
         let request = report.request.clone();
@@ -33,7 +30,7 @@ impl Book {
             id,
             attempt: 1,
             request,
-            request_digest: labels.named.digest_with(report.digest()),
+            request_digest: context.labels.named.digest_with(report.digest()),
             key,
         };
         if let Some(found) = self.find_by_id_or_key(&reserve) {
@@ -41,16 +38,14 @@ impl Book {
         }
         self.check_id_is_fresh(id)?;
         self.check_ceiling(Ceiling::Reservations, Some(&report.request.tenant))?;
-        if by != Some(&Sender::Gateway) {
+        if !context.is_by_gateway() {
             // No rate limit bounds a caller's reports, and each can make events.
             self.check_events(&report.request.tenant)?;
         }
         let operation = id.to_string().parse().map_err(|error| invalid("id", format!("{error}")))?;
-        let (cache_index, mut path) =
-            self.derived.paths.lend(&self.generations, &report.request, other_names, labels)?;
-        let answer = self.report_on_path(&mut path, &reserve, report.used(), operation, by);
-        self.derived.paths.give_back(cache_index, path);
-        answer
+        self.with_path(&report.request, &context.options.other_names, context.labels, |book, path| {
+            book.report_on_path(path, &reserve, report.used(), operation, context)
+        })
     }
 
     fn report_on_path(
@@ -59,7 +54,7 @@ impl Book {
         reserve: &Reserve,
         used: Amounts,
         operation: OperationId,
-        by: Option<&Sender>,
+        context: &CommandContext<'_>,
     ) -> Result<CommandOutcome, Refusal> {
         if path.lane == Lane::Enforced {
             path.check_labels()?;
@@ -86,20 +81,19 @@ impl Book {
             tier: Tier::Normal,
             legs: legs.clone(),
             shadow,
-            hold_ttl_ms: 0,
-            grace_ms: 0,
-            by_gateway: by == Some(&Sender::Gateway),
+            hold_times: HoldTimes::default(),
+            by_gateway: context.is_by_gateway(),
         };
         let mut row = self.new_reservation(path, reserve, admission);
         row.extras_mut().reported = true;
         if self.header.rules_version >= ONE_BILL
-            && let Some(Sender::Operator(actor)) = by
+            && let Some(Sender::Operator(actor)) = context.sender
         {
             row.extras_mut().resolved_by = Some(actor.clone());
         }
         row.operation = Some(operation);
         row.started_at_ms = self.header.clock_ms;
         let row_index = self.store_new_reservation(&row);
-        Ok(self.book_usage(row_index, &mut row, &mut legs, used, None))
+        Ok(self.book_usage(row_index, &mut row, &mut legs, used, None, context.details))
     }
 }

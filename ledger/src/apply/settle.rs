@@ -4,6 +4,8 @@
 //! A breach can freeze the tenant or user on the reservation's route.
 
 use crate::answer::{Estimate, Refusal, State};
+use crate::apply::context::CommandContext;
+use crate::apply::request_checks::check_gateway_options;
 use crate::apply::{CommandOutcome, invalid};
 use crate::book::{Book, BookReservation, Breach, Legs, RowKind, keep_largest_debt};
 use crate::command::Settle;
@@ -17,14 +19,17 @@ use crate::plan::{LabelSource, Level, Route};
 use crate::record::{Freeze, FreezeCause, FreezeScope, Lane, Leg};
 use crate::rules::NEIGHBOURS;
 use crate::unit::{Amounts, Unit};
+use crate::usage::Details;
 
 impl Book {
-    /// `rate_tokens`: what the rate legs book. Only those of the first settlement count, so a repeat may lack them.
+    /// The option `rate_tokens` is what the rate legs book. Only that of the first settlement counts, so a repeat may lack it.
     pub(super) fn apply_settle(
         &mut self,
         settle: &Settle,
-        rate_tokens: Option<u64>,
+        context: &CommandContext<'_>,
     ) -> Result<CommandOutcome, Refusal> {
+        // A gateway's settlement has no sender.
+        check_gateway_options(context.options, context.caller().is_none())?;
         let (row_index, mut row) = self.require_reservation(settle.id)?;
         self.check_operation(&row, &settle.operation)?;
         let state = self.current_state(&row);
@@ -32,7 +37,7 @@ impl Book {
         // The usage was unknown for so long that the ledger booked the held amounts. This late settlement corrects
         // them.
         if row.extras.as_ref().is_some_and(|extras| extras.settled_as_held) {
-            return self.correct_usage(row_index, row, actual);
+            return self.correct_usage(row_index, row, actual, context.details);
         }
         // A repeated settlement must equal the first one.
         if let Some(ended) = &row.ended {
@@ -50,7 +55,14 @@ impl Book {
         if settle.estimated {
             row.extras_mut().estimate = Some(Estimate::default());
         }
-        Ok(self.book_usage(row_index, &mut row, &mut legs, actual, rate_tokens))
+        Ok(self.book_usage(
+            row_index,
+            &mut row,
+            &mut legs,
+            actual,
+            context.options.rate_tokens,
+            context.details,
+        ))
     }
 
     /// Ends a reservation with its usage. `legs`: those that it holds, whose lineages were touched. The rate legs
@@ -63,6 +75,7 @@ impl Book {
         legs: &mut Legs,
         actual: Amounts,
         rate_tokens: Option<u64>,
+        details: &Details,
     ) -> CommandOutcome {
         let id = row.id;
         let rate_debt = self.end_rate_legs(row, legs, &actual, rate_tokens);
@@ -81,7 +94,8 @@ impl Book {
         if let Some(debt) = rate_debt {
             keep_largest_debt(&mut debts, Unit::Tokens, debt.into());
         }
-        let applied = self.end_reservation(row_index, row, state_after_settlement(&debts), actual, debts);
+        let applied =
+            self.end_reservation(row_index, row, state_after_settlement(&debts), actual, debts, details);
         if let Some(breach) = breach {
             self.freeze_after_breach(row, &breach, &actual);
         }

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use crate::answer::{Refusal, Tier};
-use crate::apply::CommandOutcome;
-use crate::apply::request_checks::{check_form, find_unit_over_reservation_max, no_plan_refusal};
+use crate::apply::context::CommandContext;
+use crate::apply::request_checks::{check_form, find_unit_over_reservation_max};
 use crate::book::{Admission, Book, Legs, Path};
 use crate::capacity::ReserveOptions;
-use crate::command::{Request, Reserve};
+use crate::command::Request;
 use crate::record::Lane;
 use crate::shadow::{ShadowDecision, Undecided};
 use crate::unit::Amounts;
@@ -16,21 +16,17 @@ use crate::unit::Amounts;
 impl Book {
     /// Admits every well-formed request. If the shadow lane would admit the request, the amounts are held in that lane. If it
     /// would refuse, nothing is held, because a refused request uses nothing in the enforced lane either.
-    pub(super) fn reserve_in_shadow(
+    pub(super) fn admit_in_shadow(
         &mut self,
         path: &mut Path,
-        reserve: &Reserve,
-        options: &ReserveOptions,
-        by_gateway: bool,
-    ) -> Result<CommandOutcome, Refusal> {
-        let plan = &self.generations.plan().ok_or_else(no_plan_refusal)?.published.plan;
-        let route = &plan.routes[path.route];
-        let requested = check_form(&reserve.request, route)?;
-        let hold_ttl_ms = reserve.request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms);
-        let grace_ms = plan.expiring_grace_ms;
+        request: &Request,
+        context: &CommandContext<'_>,
+    ) -> Result<Admission, Refusal> {
+        let (route, hold_times) = self.find_route_terms(path, request)?;
+        let requested = check_form(request, route)?;
         let held = match find_unit_over_reservation_max(&requested, route) {
             Some(_) => Err(ShadowDecision::Undecided(Undecided::ReservationMax)),
-            None => self.hold_in_shadow(path, &requested, &reserve.request, options),
+            None => self.hold_in_shadow(path, &requested, request, context.options),
         };
         let (decision, legs, rate_tokens) = match held {
             Ok((tier, legs, rate_tokens)) => (ShadowDecision::Admitted { tier }, legs, rate_tokens),
@@ -42,18 +38,8 @@ impl Book {
         let shadow = Some(Arc::new(decision));
         // The caller is granted all that it requested, even if less is held in the shadow lane.
         let amounts = requested;
-        let admission = Admission {
-            requested,
-            amounts,
-            rate_tokens,
-            tier,
-            legs,
-            shadow,
-            hold_ttl_ms,
-            grace_ms,
-            by_gateway,
-        };
-        Ok(self.book_reservation(path, reserve, admission))
+        let by_gateway = context.is_by_gateway();
+        Ok(Admission { requested, amounts, rate_tokens, tier, legs, shadow, hold_times, by_gateway })
     }
 
     /// Returns the tier, the legs, and what the rate legs among them hold.

@@ -3,6 +3,7 @@
 
 use crate::answer::{Refusal, State};
 use crate::apply::CommandOutcome;
+use crate::apply::context::Shortcuts;
 use crate::book::{Book, BookReservation};
 use crate::command::Start;
 use crate::limits::ATTEMPT_DEADLINE_MS;
@@ -11,12 +12,16 @@ use crate::rules::MODEL_NAMES;
 use crate::unit::Unit;
 
 impl Book {
-    pub(super) fn apply_start(&mut self, start: &Start) -> Result<CommandOutcome, Refusal> {
+    pub(super) fn apply_start(
+        &mut self,
+        start: &Start,
+        shortcuts: &mut Shortcuts,
+    ) -> Result<CommandOutcome, Refusal> {
         // The previous command was the reserve for this id. It left its row here, so that the row is stored only once.
-        if let Some(mut row) = self.derived.unstored.take() {
+        if let Some(mut row) = shortcuts.unstored.take() {
             self.bind_operation(&mut row, start);
             self.store_new_reservation(&row);
-            return Ok(self.answer_with_receipt(&row));
+            return Ok(shortcuts.answer_with_receipt(&row, self.header.clock_ms));
         }
         let (row_index, mut row) = self.require_reservation(start.id)?;
         let state = self.current_state(&row);
@@ -37,7 +42,7 @@ impl Book {
         self.derived.tally.increment(State::Started);
         self.reservations.put(row_index, &row);
         self.schedule_reservation_timer(row_index, &row);
-        Ok(self.answer_with_receipt(&row))
+        Ok(shortcuts.answer_with_receipt(&row, self.header.clock_ms))
     }
 
     fn bind_operation(&self, row: &mut BookReservation, start: &Start) {

@@ -1,6 +1,6 @@
 //! Makes [`Command`](super::Command) and its methods from the table in `mod.rs`.
 //!
-//! In an entry of the table, `it` is the command's content.
+//! In an entry of the table, `it` is the command's content. `context.rs` explains `context` and `shortcuts`.
 //!
 //! | key | meaning |
 //! | --- | --- |
@@ -22,7 +22,7 @@ macro_rules! or {
 
 macro_rules! commands {
     (
-        |$book:ident, $it:ident|
+        |$book:ident, $it:ident, $context:ident, $shortcuts:ident|
         $($(#[$doc:meta])* $name:ident($content:ty) {
             apply: $apply:expr, needs: $needs:expr, actor: $actor:expr
             $(, reservation: $reservation:expr)? $(, cost: $cost:expr)? $(,)?
@@ -104,16 +104,17 @@ macro_rules! commands {
         }
 
         impl Book {
-            fn dispatch(&mut self, command: &Command) -> Result<CommandOutcome, Refusal> {
+            fn dispatch(
+                &mut self,
+                command: &Command,
+                $context: &CommandContext<'_>,
+                $shortcuts: &mut Shortcuts,
+            ) -> Result<CommandOutcome, Refusal> {
                 let $book = self;
                 match command {
                     $(Command::$name($it) => $apply.map(CommandOutcome::from),)*
-                    Command::Sent { by, labels, details, options, command } => {
-                        $book.derived.details = details.clone();
-                        let applied = $book.apply_with_sender(by.as_ref(), labels, options.as_deref(), command);
-                        $book.derived.details = Details::NONE;
-                        applied
-                    }
+                    // The log has no `Sent` inside a `Sent`, but a program can build one.
+                    Command::Sent { .. } => Ok($book.apply_command(command, $shortcuts)),
                     Command::Tick => Ok($book.apply_tick().into()),
                     Command::RaiseRules { rules_version, actor } => {
                         Ok($book.apply_raise_rules(*rules_version, actor.as_ref()).into())

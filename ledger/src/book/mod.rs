@@ -65,6 +65,7 @@ use std::sync::Arc;
 
 use crate::adjust::AdjustmentRow;
 use crate::answer::Answer;
+use crate::apply::context::Shortcuts;
 use crate::command::{Command, EntryHeader};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
@@ -122,7 +123,7 @@ pub(crate) use plans::generations::has_matching_scope;
 pub(crate) use plans::versions::Version;
 pub(crate) use reservations::judge::{LineageRequest, amounts_at_full_rate, judge, tier_after_using};
 pub(crate) use reservations::legs::NewLineages;
-pub(crate) use reservations::new_row::Admission;
+pub(crate) use reservations::new_row::{Admission, HoldTimes};
 pub(crate) use reservations::paths::{Path, PathLeg};
 pub(crate) use reservations::rates::cut_rate_tokens;
 pub(crate) use reservations::row::{BookReservation, Legs, can_share};
@@ -258,8 +259,12 @@ impl Book {
     /// # Panics
     /// If the account equation fails on an account that the command touched. The book is then wrong, and its host must stop.
     pub fn apply(&mut self, command: &Command) -> Answer {
+        self.apply_with_answer(command, &mut Shortcuts::default())
+    }
+
+    fn apply_with_answer(&mut self, command: &Command, shortcuts: &mut Shortcuts) -> Answer {
         self.header.revision.increase(1);
-        let applied = self.apply_command(command);
+        let applied = self.apply_command(command, shortcuts);
         let answer = self.build_answer(applied);
         self.finish_command();
         answer
@@ -288,7 +293,9 @@ impl Book {
     pub fn apply_entry(&mut self, header: &EntryHeader, commands: &[Command]) -> Vec<Answer> {
         self.begin_entry(header);
         let mut answers = Vec::with_capacity(commands.len());
-        self.each_command(commands, |book, command| answers.push(book.apply(command)));
+        self.each_command(commands, Shortcuts::default(), |book, command, shortcuts| {
+            answers.push(book.apply_with_answer(command, shortcuts));
+        });
         self.end_entry();
         answers
     }
@@ -297,29 +304,33 @@ impl Book {
     /// carry.
     pub fn apply_entry_quietly(&mut self, header: &EntryHeader, commands: &[Command]) {
         self.begin_entry(header);
-        self.derived.is_quiet = true;
-        self.each_command(commands, |book, command| {
+        let shortcuts = Shortcuts { is_quiet: true, ..Shortcuts::default() };
+        self.each_command(commands, shortcuts, |book, command, shortcuts| {
             book.header.revision.increase(1);
-            book.apply_command(command);
+            book.apply_command(command, shortcuts);
             book.finish_command();
         });
-        self.derived.is_quiet = false;
         self.end_entry();
     }
 
     /// Calls `apply` with each command. Looks at the next commands before, to save work.
-    fn each_command(&mut self, commands: &[Command], mut apply: impl FnMut(&mut Book, &Command)) {
+    fn each_command(
+        &mut self,
+        commands: &[Command],
+        mut shortcuts: Shortcuts,
+        mut apply: impl FnMut(&mut Book, &Command, &mut Shortcuts),
+    ) {
         let mut ahead = LineagesAhead::default();
         for (at, command) in commands.iter().enumerate() {
             if at % PREFETCH_COMMANDS == 0 {
                 self.prefetch(&commands[at..commands.len().min(at.plus(PREFETCH_COMMANDS))], &mut ahead);
             }
             ahead.load(&self.lineages, at % PREFETCH_COMMANDS);
-            self.derived.start_follows = matches!(
+            shortcuts.start_follows = matches!(
                 (command.plain(), commands.get(at.plus(1))),
                 (Command::Reserve(reserve), Some(Command::Start(start))) if start.id == reserve.id
             );
-            apply(self, command);
+            apply(self, command, &mut shortcuts);
         }
     }
 

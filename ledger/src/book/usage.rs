@@ -117,6 +117,7 @@ impl Book {
         row: &BookReservation,
         receipt: Arc<Receipt>,
         before: (Amounts, Excess),
+        details: &Details,
     ) {
         // A reservation on a provider's quota gets no row. The tenant's reservation for the same request has one.
         if row.hold.named.upstream().is_some() {
@@ -139,11 +140,10 @@ impl Book {
             }
             self.add_leg(&leg, change(owner, leg_receipt.unit), (0, 0));
         }
-        let details = std::mem::take(&mut self.derived.details);
         self.add_row(
             Content::Ended(receipt),
             Change::from_fn(|unit| change(levels[unit as usize], unit)),
-            details,
+            details.clone(),
         );
     }
 

@@ -19,6 +19,7 @@ use crate::limits::{
 use crate::record::ReservationEnd;
 use crate::rules::{PACED_ENTRIES, SHORT_ENTRIES};
 use crate::unit::Amounts;
+use crate::usage::Details;
 
 /// How long the leader delays a tick that would only forget reservations, ms. Another log entry may do that work
 /// meanwhile.
@@ -144,7 +145,7 @@ impl Book {
     fn expire(&mut self, row_index: u32, row: &mut BookReservation) -> Result<(), MissingEpochBounds> {
         let legs = self.touch_legs(row)?;
         self.end_legs(row.id, &legs, &Amounts::NONE);
-        self.end_reservation(row_index, row, State::Expired, Amounts::NONE, Amounts::NONE);
+        self.end_reservation(row_index, row, State::Expired, Amounts::NONE, Amounts::NONE, &Details::NONE);
         Ok(())
     }
 
@@ -178,6 +179,7 @@ impl Book {
         state: State,
         actual: Amounts,
         debt: Amounts,
+        details: &Details,
     ) -> CommandOutcome {
         let at_ms = self.header.clock_ms;
         let revision = self.header.revision;
@@ -210,7 +212,7 @@ impl Book {
         if let Some(left_out) = &mut self.derived.endings_left_out {
             left_out.increase(1);
             if !self.is_recording() {
-                return self.answer_with_receipt(row);
+                return CommandOutcome::Reservation(row_index);
             }
         }
         let receipt = Arc::new(row.receipt(at_ms));
@@ -218,7 +220,7 @@ impl Book {
             self.derived.effects.push(Effect::Ended(Arc::clone(&receipt)));
         }
         if self.is_recording() {
-            self.add_reservation_end_row(row, Arc::clone(&receipt), (Amounts::NONE, Excess::NONE));
+            self.add_reservation_end_row(row, Arc::clone(&receipt), (Amounts::NONE, Excess::NONE), details);
         }
         Answer::Reservation(receipt).into()
     }

@@ -22,10 +22,17 @@ pub(crate) struct Admission {
     pub(crate) tier: Tier,
     pub(crate) legs: Legs,
     pub(crate) shadow: Option<Arc<ShadowDecision>>,
-    pub(crate) hold_ttl_ms: u64,
-    pub(crate) grace_ms: u64,
+    pub(crate) hold_times: HoldTimes,
     /// Whether a gateway runs the request itself.
     pub(crate) by_gateway: bool,
+}
+
+/// How long a reservation holds its amounts if it is not started.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct HoldTimes {
+    pub(crate) ttl_ms: u64,
+    /// It is EXPIRING for this long afterwards.
+    pub(crate) grace_ms: u64,
 }
 
 impl Book {
@@ -37,17 +44,8 @@ impl Book {
         reserve: &Reserve,
         admission: Admission,
     ) -> BookReservation {
-        let Admission {
-            requested,
-            amounts,
-            rate_tokens,
-            tier,
-            legs,
-            shadow,
-            hold_ttl_ms,
-            grace_ms,
-            by_gateway,
-        } = admission;
+        let Admission { requested, amounts, rate_tokens, tier, legs, shadow, hold_times, by_gateway } =
+            admission;
         let hold = self.share_hold(path, &legs, rate_tokens.is_some());
         let now_ms = self.header.clock_ms;
         BookReservation {
@@ -61,8 +59,8 @@ impl Book {
             rate_tokens: rate_tokens.unwrap_or(0),
             reserved_at_ms: now_ms,
             reserved_revision: self.header.revision,
-            expires_at_ms: now_ms.saturating_add(hold_ttl_ms),
-            grace_ms,
+            expires_at_ms: now_ms.saturating_add(hold_times.ttl_ms),
+            grace_ms: hold_times.grace_ms,
             operation: None,
             started_at_ms: 0,
             unknown_at_ms: 0,

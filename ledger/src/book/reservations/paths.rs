@@ -8,11 +8,13 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use crate::answer::{Hold, Refusal};
+use crate::apply::context::CommandContext;
 use crate::apply::invalid;
 use crate::apply::request_checks::{check_form, check_request, no_plan_refusal, no_route_refusal};
 use crate::book::accounts::names::LineageNames;
 use crate::book::plans::generations::Generations;
 use crate::book::store::index_hash::{hash_more, hash_names};
+use crate::book::{Book, HoldTimes};
 use crate::cache::prefetch;
 use crate::command::Request;
 use crate::exact::Exact;
@@ -240,6 +242,56 @@ fn check_other_names(request: &Request, other_names: &OtherNames) -> Result<(), 
     Ok(())
 }
 
+impl Book {
+    /// Runs `work` with the path of a reserve. One for an attempt at a provider has the limits of that upstream, and is not cached.
+    #[inline]
+    pub(crate) fn with_reserve_path<T>(
+        &mut self,
+        request: &Request,
+        context: &CommandContext<'_>,
+        work: impl FnOnce(&mut Book, &mut Path) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        let other_names = &context.options.other_names;
+        let Some(upstream) = &context.options.upstream else {
+            return self.with_path(request, other_names, context.labels, work);
+        };
+        let by_gateway = context.is_by_gateway();
+        let mut path =
+            Path::from_upstream_attempt(&self.generations, request, other_names, upstream, by_gateway)?;
+        work(self, &mut path)
+    }
+
+    /// Runs `work` with the path of a request. Meanwhile the path is taken out of the cache, so that `work` can change both it and
+    /// the book.
+    #[inline]
+    pub(crate) fn with_path<T>(
+        &mut self,
+        request: &Request,
+        other_names: &OtherNames,
+        labels: &SentLabels,
+        work: impl FnOnce(&mut Book, &mut Path) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        let (cache_index, mut path) =
+            self.derived.paths.lend(&self.generations, request, other_names, labels)?;
+        let result = work(self, &mut path);
+        self.derived.paths.give_back(cache_index, path);
+        result
+    }
+
+    /// The route of a path, and how long it lets this request hold.
+    #[inline]
+    pub(crate) fn find_route_terms(
+        &self,
+        path: &Path,
+        request: &Request,
+    ) -> Result<(&Route, HoldTimes), Refusal> {
+        let plan = &self.generations.plan().ok_or_else(no_plan_refusal)?.published.plan;
+        let route = &plan.routes[path.route];
+        let ttl_ms = request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms);
+        Ok((route, HoldTimes { ttl_ms, grace_ms: plan.expiring_grace_ms }))
+    }
+}
+
 /// An entry of the cache. It has the fields needed to search and to grow the cache, so that these operations read no
 /// other memory.
 #[derive(Debug, Default)]
@@ -298,7 +350,7 @@ impl Paths {
 
     /// Takes the path of a request out of the cache, or builds it. Also returns the index of its entry, for
     /// [`Paths::give_back`].
-    pub(crate) fn lend(
+    fn lend(
         &mut self,
         generations: &Generations,
         request: &Request,
@@ -341,7 +393,7 @@ impl Paths {
         self.entries[self.candidate_entries(hash)].iter().min_by_key(|entry| entry.used_ms)?.path.as_deref()
     }
 
-    pub(crate) fn give_back(&mut self, at: usize, path: Box<Path>) {
+    fn give_back(&mut self, at: usize, path: Box<Path>) {
         self.entries[at].path = Some(path);
         self.path_count.increase(1);
     }
@@ -414,7 +466,6 @@ pub(crate) fn hash_request(request: &Request, other_names: &OtherNames, sent: &S
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::book::Book;
     use crate::command::{Command, EntryHeader, PublishPlan};
     use crate::plan::Plan;
 

@@ -1,10 +1,24 @@
 //! Finds out whether a reserve or a report repeats an earlier one, by its id or by its idempotency key.
 
+use std::borrow::Cow;
+
 use crate::answer::{Refusal, State};
 use crate::apply::CommandOutcome;
 use crate::book::{Book, IdRow};
 use crate::capacity::ReserveOptions;
 use crate::command::Reserve;
+use crate::labels::Labels;
+
+impl Reserve {
+    /// The labels that the caller names are part of the request's digest. So the same id with other labels is a conflict.
+    #[inline]
+    pub(crate) fn with_labels_in_digest(&self, labels: &Labels) -> Cow<'_, Reserve> {
+        if labels.is_empty() {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(Reserve { request_digest: labels.digest_with(self.request_digest), ..self.clone() })
+    }
+}
 
 impl Book {
     /// The row with a reserve's id, else the one with its idempotency key.

@@ -10,6 +10,7 @@ use crate::ids::{ReservationId, TenantId};
 use crate::query::UnknownUsage;
 use crate::rules::NEIGHBOURS;
 use crate::unit::{Amounts, Unit};
+use crate::usage::Details;
 
 impl Book {
     /// Reservations whose usage is unknown at max(book time, `at_ms`), oldest first, at most `most` of them. `after`: continues
@@ -139,7 +140,7 @@ impl Book {
         let extras = row.extras_mut();
         extras.estimate = Some(Estimate::default());
         extras.settled_as_held = true;
-        self.book_usage(row_index, &mut row, &mut legs, actual, None);
+        self.book_usage(row_index, &mut row, &mut legs, actual, None, &Details::NONE);
         Ok(())
     }
 

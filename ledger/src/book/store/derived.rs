@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::answer::State;
+use crate::book::Lineages;
 use crate::book::accounts::debts::Debts;
 use crate::book::accounts::lineage::LineageOutput;
 use crate::book::accounts::names::LineageNames;
@@ -25,7 +26,6 @@ use crate::book::store::id_index::IdIndex;
 use crate::book::store::index::Index;
 use crate::book::store::index_hash::{hash_more, hash_names};
 use crate::book::store::table::Table;
-use crate::book::{BookReservation, Lineages};
 use crate::credential::SecretHash;
 use crate::event::Effect;
 use crate::exact::Exact;
@@ -33,7 +33,7 @@ use crate::ids::{AdjustmentId, CredentialId, ReservationId, TenantId, UserId};
 use crate::labels::{LineageId, is_label};
 use crate::plan::ParsedPlan;
 use crate::record::{ClosedAccount, Tombstone};
-use crate::usage::{Details, Rows};
+use crate::usage::Rows;
 
 /// What a reservation id belongs to, with its row index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,18 +154,10 @@ pub(crate) struct DerivedState {
     pub(crate) endings_left_out: Option<usize>,
     /// The rows that the running entry has added to the usage record.
     pub(crate) rows: Rows,
-    /// The details that were sent with the running command, until they move to its row of the usage record.
-    pub(crate) details: Details,
     pub(crate) sink: LineageOutput,
     pub(crate) bytes: RowBytes,
     pub(crate) work: TimerWork,
     pub(crate) new_rows: NewRows,
-    /// Whether nobody reads the answers of the running entry.
-    pub(crate) is_quiet: bool,
-    /// Whether the running command is a reserve, and the next command is its start.
-    pub(crate) start_follows: bool,
-    /// The reservation that such a reserve has made. The start stores it, so the row is packed, hashed and scheduled only once.
-    pub(crate) unstored: Option<BookReservation>,
 }
 
 impl DerivedState {
