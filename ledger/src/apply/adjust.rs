@@ -125,7 +125,7 @@ impl Book {
                 row_index
             }
         };
-        self.derived.sink = sink;
+        self.entry.sink = sink;
         self.store_lineage_output(row_index);
         self.schedule_drop(row_index);
         row_index

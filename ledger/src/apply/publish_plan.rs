@@ -42,7 +42,7 @@ impl Book {
 
     /// Adds the extension to a command's plan. Reads the document again, unless the command was made from an offered plan.
     fn complete_plan(&self, publish: &PublishPlan) -> ParsedPlan {
-        let offered = self.derived.offered_plans.iter().find(|offered| {
+        let offered = self.entry.offered_plans.iter().find(|offered| {
             Arc::ptr_eq(&offered.plan, &publish.plan) && Arc::ptr_eq(&offered.document, &publish.document)
         });
         offered.cloned().unwrap_or_else(|| ParsedPlan {

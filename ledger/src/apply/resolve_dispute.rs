@@ -50,12 +50,12 @@ impl Book {
     fn confirm_leg(&mut self, leg: &DisputedLeg) {
         let debt_before = self.lineages.get(leg.lineage).debt;
         if self.lineages.get(leg.lineage).current.number == leg.account {
-            self.lineages.get_mut(leg.lineage).charge(leg.amount, &mut self.derived.sink);
+            self.lineages.get_mut(leg.lineage).charge(leg.amount, &mut self.entry.sink);
         } else {
             let closed = self.find_closed_index(&leg.make_leg());
             self.note_closed(closed);
             let account = &mut self.closed.get_mut(closed).account;
-            self.lineages.get_mut(leg.lineage).charge_closed(account, leg.amount, &mut self.derived.sink);
+            self.lineages.get_mut(leg.lineage).charge_closed(account, leg.amount, &mut self.entry.sink);
         }
         self.disputed_account(leg).columns.confirmed.increase(leg.amount);
         self.lineages.get_mut(leg.lineage).note_debt(debt_before, self.header.generation);

@@ -111,7 +111,7 @@ impl Book {
         let is_in_epoch = self.is_in_epoch(row_index, leg);
         let held_before = self.held_on_earlier_accounts(row_index, self.lineages.get(row_index));
         let lineage = self.lineages.get_mut(row_index);
-        let sink = &mut self.derived.sink;
+        let sink = &mut self.entry.sink;
         // In the running epoch, the refund lowers the usage. After the epoch has ended, it only repays debt.
         let changed = if is_in_epoch {
             // An operator may have corrected the same usage.
@@ -144,7 +144,7 @@ impl Book {
         let details = if part.left.is_empty() { &booking.details_of_rest } else { &booking.details_of_part };
         let change = Change { used: Amounts::NONE, returned: part.returned };
         self.add_row(Content::Booking(Box::new(row)), change, details.clone());
-        self.derived.rows.reversals.insert(self.header.last_row, reverse.clone());
+        self.entry.rows.reversals.insert(self.header.last_row, reverse.clone());
         let id = booking.id;
         let actor = actor.clone();
         let act = if self.header.rules_version >= PLAIN_CHANGES {

@@ -33,7 +33,7 @@ impl Book {
         });
         self.keep_event(Arc::clone(&event));
         self.add_note(Content::Event(Arc::clone(&event)));
-        self.derived.effects.push(Effect::Event(event));
+        self.entry.effects.push(Effect::Event(event));
         while self.events.len() > EVENTS_KEPT_MAX {
             self.forget_oldest_event();
         }

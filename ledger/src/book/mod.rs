@@ -183,8 +183,9 @@ pub struct Book {
     /// freezes, disputes, shadow counts,
     /// adjustments, reversals, the registry, webhooks, credentials, gateways, shard keys, traffic, last runs, removed members, statements and events.
     pub(crate) small_sum: u128,
-    /// Indexes, caches and temporary state. They are not part of the digest.
+    /// Indexes and caches. They are not part of the digest.
     pub(crate) derived: store::derived::DerivedState,
+    pub(crate) entry: store::entry::RunningEntry,
 }
 
 impl Default for Book {
@@ -216,6 +217,7 @@ impl Default for Book {
             statements: accounts::statement_rows::Statements::default(),
             small_sum: 0,
             derived: store::derived::DerivedState::default(),
+            entry: store::entry::RunningEntry::default(),
         }
     }
 }
@@ -229,15 +231,15 @@ impl Book {
     /// Hands over the plans that the next entry publishes, so that applying it parses nothing. This only saves time: the
     /// book and the answers are the same without it.
     pub fn offer_plans(&mut self, plans: Vec<ParsedPlan>) {
-        self.derived.offered_plans = plans;
+        self.entry.offered_plans = plans;
     }
 
     /// Begins a log entry: advances the clock, stores new epoch bounds and does a bounded amount of due timer work.
     pub fn begin_entry(&mut self, header: &EntryHeader) {
-        self.derived.position = 0;
-        self.derived.rows.rows.clear();
-        self.derived.rows.legs.clear();
-        self.derived.rows.reversals.clear();
+        self.entry.position = 0;
+        self.entry.rows.rows.clear();
+        self.entry.rows.legs.clear();
+        self.entry.rows.reversals.clear();
         self.header.index = header.index;
         self.header.term = header.term;
         self.header.clock_ms = self.header.clock_ms.max(header.stamp_ms);
@@ -271,7 +273,7 @@ impl Book {
     }
 
     fn finish_command(&mut self) {
-        self.derived.position.increase(1);
+        self.entry.position.increase(1);
         self.finish_touched();
     }
 
@@ -279,8 +281,8 @@ impl Book {
     pub fn end_entry(&mut self) {
         self.do_extra_timer_work();
         self.derived.templates.clear();
-        self.derived.offered_plans.clear();
-        let bytes = &mut self.derived.bytes;
+        self.entry.offered_plans.clear();
+        let bytes = &mut self.entry.bytes;
         self.lineages.hash_dirty(bytes);
         self.closed.hash_dirty(bytes);
         self.tombstones.hash_dirty(bytes);
@@ -354,7 +356,7 @@ impl Book {
 
     /// The log position of the running command.
     pub(crate) fn fence(&self) -> Fence {
-        Fence { term: self.header.term, index: self.header.index, position: self.derived.position }
+        Fence { term: self.header.term, index: self.header.index, position: self.entry.position }
     }
 
     /// Log index and term of the last entry.
@@ -437,14 +439,14 @@ impl Book {
 
     /// Takes the effects for the history index since the last call, in a deterministic order.
     pub fn drain_effects(&mut self) -> Vec<Effect> {
-        std::mem::take(&mut self.derived.effects)
+        std::mem::take(&mut self.entry.effects)
     }
 
     /// Runs `apply`, and makes no effects for the reservations that end meanwhile. Returns its result and the number of
     /// these reservations. A node uses this if its history index has no room for them.
     pub fn without_endings<T>(&mut self, apply: impl FnOnce(&mut Book) -> T) -> (T, usize) {
-        self.derived.endings_left_out = Some(0);
-        (apply(self), self.derived.endings_left_out.take().unwrap_or(0))
+        self.entry.endings_left_out = Some(0);
+        (apply(self), self.entry.endings_left_out.take().unwrap_or(0))
     }
 
     fn extend_calendar(&mut self, bounds: &crate::command::EpochBounds) {

@@ -253,13 +253,13 @@ impl Book {
         let lineage = self.lineages.get(leg.lineage);
         let debt_before = lineage.debt;
         if lineage.current.number == leg.account {
-            self.lineages.get_mut(leg.lineage).end_shard_current(end, &mut self.derived.sink);
+            self.lineages.get_mut(leg.lineage).end_shard_current(end, &mut self.entry.sink);
         } else {
             let closed = self.find_closed_index(leg);
             self.note_closed(closed);
             let lineage = self.lineages.get_mut(leg.lineage);
             let account = &mut self.closed.get_mut(closed).account;
-            lineage.end_shard_closed(account, end, &mut self.derived.sink);
+            lineage.end_shard_closed(account, end, &mut self.entry.sink);
         }
         self.lineages.get_mut(leg.lineage).note_debt(debt_before, generation);
         self.store_lineage_output(leg.lineage);

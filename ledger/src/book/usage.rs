@@ -41,7 +41,7 @@ impl Columns {
 impl Book {
     /// The rows of the last entry. They all have the book's time.
     pub fn rows(&self) -> &Rows {
-        &self.derived.rows
+        &self.entry.rows
     }
 
     /// The number of the record's last row; 0: the record has not begun.
@@ -79,7 +79,7 @@ impl Book {
             return;
         }
         self.header.last_row.increase(1);
-        let Rows { rows, legs, .. } = &mut self.derived.rows;
+        let Rows { rows, legs, .. } = &mut self.entry.rows;
         let legs = rows.last().map_or(0, |row| row.legs.end)..legs.len();
         let number = self.header.last_row;
         let revision = self.header.revision;
@@ -108,7 +108,7 @@ impl Book {
             to_shard: of_shard.0,
             from_shard: of_shard.1,
         };
-        self.derived.rows.legs.push(leg);
+        self.entry.rows.legs.push(leg);
     }
 
     /// Adds the row of a reservation that has ended or was corrected. `before`: the usage and its disputed part until now.
@@ -159,7 +159,7 @@ impl Book {
     /// Adds the row of a shard that ends or is corrected. The arguments are those of [`Book::end_shard_legs`].
     pub(crate) fn add_shard_end(&mut self, row_index: u32, back: &Amounts, over: &Amounts, ends: bool) {
         let shard = self.shards.get(row_index).clone();
-        let legs_before = self.derived.rows.legs.len();
+        let legs_before = self.entry.rows.legs.len();
         for leg in &shard.legs {
             let unit = self.lineages.get(leg.lineage).unit;
             let of_shard = (if ends { leg.amount } else { 0 }, back.get(unit).unwrap_or(0));
@@ -171,7 +171,7 @@ impl Book {
                 if ends { amount(&shard.amounts, unit).minus(amount(&shard.in_runs, unit)) } else { 0 };
             taken.plus(amount(over, unit)).minus(amount(back, unit))
         });
-        if change != Change::default() || self.derived.rows.legs.len() > legs_before {
+        if change != Change::default() || self.entry.rows.legs.len() > legs_before {
             self.add_booking(shard.to_booking(), change, Details::NONE);
         }
     }

@@ -35,7 +35,7 @@ impl Book {
         let row = self.lineages.get(row_index);
         let held_before =
             if row.seen_generation == generation { 0 } else { self.held_on_earlier_accounts(row_index, row) };
-        let sink = &mut self.derived.sink;
+        let sink = &mut self.entry.sink;
         let kept_values = row.keeps_its_values();
         // A refill cannot fail, so it changes the row directly. Any other update works on a copy, because the dates of
         // a period may be missing.
@@ -66,7 +66,7 @@ impl Book {
     /// Stores the closed accounts, statements and events that a change of a lineage has left in the sink.
     #[inline]
     pub(crate) fn store_lineage_output(&mut self, lineage: u32) {
-        let LineageOutput { events, closed, statements } = &self.derived.sink;
+        let LineageOutput { events, closed, statements } = &self.entry.sink;
         if !(events.is_empty() && closed.is_empty() && statements.is_empty()) {
             self.drain_lineage_output(lineage);
         }
@@ -74,17 +74,17 @@ impl Book {
 
     #[cold]
     fn drain_lineage_output(&mut self, lineage: u32) {
-        if !self.derived.sink.closed.is_empty() {
-            for (account, epoch_end_ms) in std::mem::take(&mut self.derived.sink.closed) {
+        if !self.entry.sink.closed.is_empty() {
+            for (account, epoch_end_ms) in std::mem::take(&mut self.entry.sink.closed) {
                 let row_index = self.closed.insert(ClosedAccount { lineage, account, epoch_end_ms });
                 self.derived.add_closed(self.closed.get(row_index), row_index);
                 self.count_account(lineage, CountChange::Added);
             }
         }
-        if !self.derived.sink.statements.is_empty() {
-            let statements = std::mem::take(&mut self.derived.sink.statements);
+        if !self.entry.sink.statements.is_empty() {
+            let statements = std::mem::take(&mut self.entry.sink.statements);
             for statement in statements.into_iter().map(Arc::new) {
-                self.derived.effects.push(Effect::Statement(Arc::clone(&statement)));
+                self.entry.effects.push(Effect::Statement(Arc::clone(&statement)));
                 // A statement goes to the usage record, if its limit has periods.
                 // Without a usage record, the book keeps it.
                 if !self.is_recording() {
@@ -94,8 +94,8 @@ impl Book {
                 }
             }
         }
-        if !self.derived.sink.events.is_empty() {
-            for kind in std::mem::take(&mut self.derived.sink.events) {
+        if !self.entry.sink.events.is_empty() {
+            for kind in std::mem::take(&mut self.entry.sink.events) {
                 if !self.is_normal_debt(lineage, &kind) {
                     self.push_event(kind);
                 }
@@ -172,7 +172,7 @@ impl Book {
         let spent = if unit == Unit::Slots { 0 } else { actual.get(unit).unwrap_or(0) };
         self.derived.tally.held_by_legs[unit as usize].decrease(u128::from(leg.amount));
         let debt = if row.current.number == leg.account {
-            row.settle_current(leg.amount, spent, id, &mut self.derived.sink);
+            row.settle_current(leg.amount, spent, id, &mut self.entry.sink);
             row.debt
         } else {
             self.end_closed_leg(leg, spent, id)
@@ -223,13 +223,13 @@ impl Book {
         let debt_before = self.lineages.get(leg.lineage).debt;
         if self.lineages.get(leg.lineage).current.number == leg.account {
             let row = self.lineages.get_mut(leg.lineage);
-            row.correct_current(before, actual, id, &mut self.derived.sink);
+            row.correct_current(before, actual, id, &mut self.entry.sink);
         } else {
             let closed = self.find_closed_index(leg);
             self.note_closed(closed);
             let row = self.lineages.get_mut(leg.lineage);
             let account = &mut self.closed.get_mut(closed).account;
-            row.correct_closed(account, before, actual, id, &mut self.derived.sink);
+            row.correct_closed(account, before, actual, id, &mut self.entry.sink);
         }
         self.note_debt(leg, debt_before, id);
         self.store_lineage_output(leg.lineage);
@@ -241,7 +241,7 @@ impl Book {
         self.note_closed(closed);
         let row = self.lineages.get_mut(leg.lineage);
         let account = &mut self.closed.get_mut(closed).account;
-        row.settle_closed(account, leg.amount, spent, id, &mut self.derived.sink);
+        row.settle_closed(account, leg.amount, spent, id, &mut self.entry.sink);
         row.debt
     }
 

@@ -127,7 +127,7 @@ impl Book {
     /// Records a lineage that a command is about to touch, and returns it.
     #[inline]
     pub(crate) fn note_lineage(&mut self, row_index: u32) -> &Lineage {
-        let touched = &mut self.derived.touched;
+        let touched = &mut self.entry.touched;
         let row = self.lineages.get(row_index);
         if !touched.contains(row_index) {
             let number = row.current.number;
@@ -143,7 +143,7 @@ impl Book {
     pub(crate) fn note_opened(&mut self, row_index: u32) {
         let number = self.lineages.get(row_index).current.number;
         let before = SavedColumns::NEW_ACCOUNT;
-        self.derived.touched.push(TouchedLineage {
+        self.entry.touched.push(TouchedLineage {
             row_index,
             number,
             was_indebted: false,
@@ -154,7 +154,7 @@ impl Book {
 
     pub(crate) fn note_closed(&mut self, row_index: u32) {
         let before = SavedColumns::new(&self.closed.get(row_index).account.columns);
-        self.derived.touched.closed.push((row_index, before));
+        self.entry.touched.closed.push((row_index, before));
     }
 
     /// Finishes a command or a piece of timer work: checks the accounts that it touched, and does what follows from their changes.
@@ -162,8 +162,8 @@ impl Book {
     /// # Panics
     /// If an account violates the account equation, because the node must not continue with a wrong book.
     pub(crate) fn finish_touched(&mut self) {
-        if !self.derived.touched.lineages.is_empty() || !self.derived.touched.closed.is_empty() {
-            let mut touched = std::mem::take(&mut self.derived.touched);
+        if !self.entry.touched.lineages.is_empty() || !self.entry.touched.closed.is_empty() {
+            let mut touched = std::mem::take(&mut self.entry.touched);
             for saved in &touched.lineages {
                 self.finish_lineage(saved);
             }
@@ -171,7 +171,7 @@ impl Book {
                 self.finish_closed(*row_index, before);
             }
             touched.clear();
-            self.derived.touched = touched;
+            self.entry.touched = touched;
         }
         let tally = &self.derived.tally;
         assert!(

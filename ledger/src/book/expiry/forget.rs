@@ -100,7 +100,7 @@ impl Book {
         self.count_account(leg.lineage, CountChange::Removed);
         let row = self.lineages.get_mut(leg.lineage);
         let of_epoch = row.is_in_running_epoch(leg.account);
-        row.archive(&closed.account, of_epoch, self.header.clock_ms, &mut self.derived.sink);
+        row.archive(&closed.account, of_epoch, self.header.clock_ms, &mut self.entry.sink);
         self.store_lineage_output(leg.lineage);
     }
 
@@ -135,7 +135,7 @@ impl Book {
             self.derived.remove_id(id, IdRow::Tombstone(row_index));
             let Tombstone { tenant, .. } = self.tombstones.remove(row_index);
             self.derived.shares.count(tenant.as_ref(), RowKind::Reservation, CountChange::Removed);
-            self.derived.work.forgotten.increase(1);
+            self.entry.work.forgotten.increase(1);
         }
     }
 
@@ -220,7 +220,7 @@ impl Book {
         let row = self.lineages.get(row_index);
         if row.current.epoch_start_ms.is_some() {
             let statement = build_statement(row, &row.current, self.header.clock_ms);
-            self.derived.sink.statements.extend(statement);
+            self.entry.sink.statements.extend(statement);
             self.store_lineage_output(row_index);
         }
     }
@@ -264,7 +264,7 @@ impl Book {
             let _ = self.touch(row_index);
             self.finish_touched();
         }
-        self.derived.sink = LineageOutput::default();
+        self.entry.sink = LineageOutput::default();
     }
 }
 

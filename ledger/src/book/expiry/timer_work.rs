@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::answer::{Answer, Receipt, State};
 use crate::apply::CommandOutcome;
-use crate::book::store::derived::TimerWork;
+use crate::book::store::entry::TimerWork;
 use crate::book::store::prefetch::next_group;
 use crate::book::{Book, BookReservation, Ceiling, MissingEpochBounds};
 use crate::dispute::Excess;
@@ -33,7 +33,7 @@ impl Book {
     /// Serves due reservation timers in the order of (due time, reservation id), then unknown usage, shards, and lineages that are due for a
     /// touch. Then forgets tombstones, adjustments, events, statements, traffic, old generations and lineages.
     pub(crate) fn do_timer_work(&mut self) {
-        self.derived.work = TimerWork::default();
+        self.entry.work = TimerWork::default();
         let now_ms = self.header.clock_ms;
         self.derived.paths.drop_unused(now_ms);
         self.run_reservation_timers(now_ms, self.timer_work_limits().timers);
@@ -48,12 +48,12 @@ impl Book {
         self.forget_entries(now_ms);
         self.forget_generations();
         let EntryWork { drops, generations, .. } = self.timer_work_limits();
-        self.derived.work.checked = self.drop_due_lineages(now_ms, drops, generations);
+        self.entry.work.checked = self.drop_due_lineages(now_ms, drops, generations);
         self.finish_touched();
         if self.header.rules_version >= SHORT_ENTRIES {
             let is_due = |next_ms: Option<u64>| next_ms.is_some_and(|due_ms| due_ms <= now_ms);
-            self.derived.work.left_reservations = is_due(self.derived.reservation_timers.next_ms());
-            self.derived.work.left_lineages = is_due(self.derived.lineage_timers.next_ms());
+            self.entry.work.left_reservations = is_due(self.derived.reservation_timers.next_ms());
+            self.entry.work.left_lineages = is_due(self.derived.lineage_timers.next_ms());
         }
     }
 
@@ -62,19 +62,19 @@ impl Book {
     /// more than 64 kept records take longer, and also need ticks.
     pub(crate) fn do_extra_timer_work(&mut self) {
         let now_ms = self.header.clock_ms;
-        let new_rows = std::mem::take(&mut self.derived.new_rows);
+        let new_rows = std::mem::take(&mut self.entry.new_rows);
         // Since `PACED_ENTRIES`, the timers and lineages that were handled at the beginning of the entry count toward
         // this work.
         let (served, checked) = if self.header.rules_version >= PACED_ENTRIES {
-            (self.timer_work_limits().timers, self.derived.work.checked)
+            (self.timer_work_limits().timers, self.entry.work.checked)
         } else {
             (0, 0)
         };
-        if self.derived.work.left_reservations {
+        if self.entry.work.left_reservations {
             // Each new reservation may need two timers: one to expire, and one to be forgotten.
             self.run_reservation_timers(now_ms, new_rows.reservations.times(2).saturating_sub(served));
         }
-        if self.derived.work.left_lineages {
+        if self.entry.work.left_lineages {
             let lineages = new_rows.lineages.saturating_sub(checked);
             self.drop_due_lineages(now_ms, lineages, lineages.times(2).times(PLANS_KEPT_MAX));
             self.finish_touched();
@@ -84,7 +84,7 @@ impl Book {
     /// The [cost](crate::Command::cost) up to which the leader fills the next entry. A command takes longer if its rows are not in the
     /// processor's cache, and if the entry must drop a lineage for each new one. The result never changes what an entry does.
     pub fn entry_cost_max(&self) -> usize {
-        if self.lineages.len() > SMALL_BOOK_LINEAGES_MAX || self.derived.work.left_lineages {
+        if self.lineages.len() > SMALL_BOOK_LINEAGES_MAX || self.entry.work.left_lineages {
             SHORT_ENTRY_COST_MAX
         } else {
             ENTRY_COST_MAX
@@ -108,7 +108,7 @@ impl Book {
             if row.ended.is_some() {
                 // Forgetting moves no amounts, so there is nothing to check.
                 let is_forgotten = self.forget_reservation(row_index, row);
-                self.derived.work.forgotten.increase(u32::from(is_forgotten));
+                self.entry.work.forgotten.increase(u32::from(is_forgotten));
                 continue;
             }
             if self.run_reservation_timer(row_index, row).is_err() {
@@ -130,11 +130,11 @@ impl Book {
         match row.state {
             State::Reserved => {
                 self.expire(row_index, &mut row)?;
-                self.derived.work.expired.increase(1);
+                self.entry.work.expired.increase(1);
             }
             State::Started => {
                 self.make_unknown(row_index, row);
-                self.derived.work.unknown.increase(1);
+                self.entry.work.unknown.increase(1);
             }
             _ => {}
         }
@@ -209,15 +209,15 @@ impl Book {
         self.reservations.put(row_index, row);
         self.schedule_reservation_timer(row_index, row);
         // If the node's history index has no room, the end is only counted, and makes no effect.
-        if let Some(left_out) = &mut self.derived.endings_left_out {
+        if let Some(left_out) = &mut self.entry.endings_left_out {
             left_out.increase(1);
             if !self.is_recording() {
                 return CommandOutcome::Reservation(row_index);
             }
         }
         let receipt = Arc::new(row.receipt(at_ms));
-        if self.derived.endings_left_out.is_none() {
-            self.derived.effects.push(Effect::Ended(Arc::clone(&receipt)));
+        if self.entry.endings_left_out.is_none() {
+            self.entry.effects.push(Effect::Ended(Arc::clone(&receipt)));
         }
         if self.is_recording() {
             self.add_reservation_end_row(row, Arc::clone(&receipt), (Amounts::NONE, Excess::NONE), details);
@@ -242,7 +242,7 @@ impl Book {
         self.reservations.put(row_index, row);
         self.schedule_reservation_timer(row_index, row);
         let receipt = Arc::new(row.receipt(self.header.clock_ms));
-        self.derived.effects.push(Effect::Ended(Arc::clone(&receipt)));
+        self.entry.effects.push(Effect::Ended(Arc::clone(&receipt)));
         receipt
     }
 

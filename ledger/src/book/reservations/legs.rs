@@ -144,7 +144,7 @@ impl Book {
             self.index_lineage(row_index);
             self.count_account(row_index, CountChange::Added);
             self.note_opened(row_index);
-            self.derived.new_rows.lineages.increase(1);
+            self.entry.new_rows.lineages.increase(1);
             path.legs[leg_index].found = self.lineages.number(row_index).map(|number| (row_index, number));
             path.last = None;
         }

@@ -81,7 +81,7 @@ impl Book {
         self.derived.holds.add(&row.hold, row_index);
         self.derived.tally.increment(row.state);
         self.schedule_reservation_timer(row_index, row);
-        self.derived.new_rows.reservations.increase(1);
+        self.entry.new_rows.reservations.increase(1);
         row_index
     }
 

@@ -1,5 +1,5 @@
-//! The part of the book that can be computed from its rows: indexes, timers and sums. It also has the temporary values
-//! of the running log entry. None of this is in a snapshot or in the digest; a restore builds it again.
+//! The part of the book that can be computed from its rows: indexes, timers and sums. None of this is in a snapshot
+//! or in the digest; a restore builds it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,10 +7,8 @@ use std::sync::Arc;
 use crate::answer::State;
 use crate::book::Lineages;
 use crate::book::accounts::debts::Debts;
-use crate::book::accounts::lineage::LineageOutput;
 use crate::book::accounts::names::LineageNames;
 use crate::book::accounts::openings::LineageTemplates;
-use crate::book::check::TouchedAccounts;
 use crate::book::expiry::timers::Timers;
 use crate::book::expiry::wakes::Wakes;
 use crate::book::labels::ValueIndex;
@@ -21,19 +19,15 @@ use crate::book::reservations::keys::Keys;
 use crate::book::reservations::paths::Paths;
 use crate::book::reservations::sums::Sums;
 use crate::book::shards::ShardIndex;
-use crate::book::store::bytes::RowBytes;
 use crate::book::store::id_index::IdIndex;
 use crate::book::store::index::Index;
 use crate::book::store::index_hash::{hash_more, hash_names};
 use crate::book::store::table::Table;
 use crate::credential::SecretHash;
-use crate::event::Effect;
 use crate::exact::Exact;
 use crate::ids::{AdjustmentId, CredentialId, ReservationId, TenantId, UserId};
 use crate::labels::{LineageId, is_label};
-use crate::plan::ParsedPlan;
 use crate::record::{ClosedAccount, Tombstone};
-use crate::usage::Rows;
 
 /// What a reservation id belongs to, with its row index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,34 +77,12 @@ impl Tally {
     }
 }
 
-/// Timer work done for the entry that was begun.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct TimerWork {
-    pub(crate) expired: u32,
-    pub(crate) unknown: u32,
-    pub(crate) forgotten: u32,
-    /// Lineages that the beginning of the entry has checked for dropping.
-    pub(crate) checked: usize,
-    /// Whether timers of reservations, or of lineages, were still due after the work at the beginning of the entry.
-    pub(crate) left_reservations: bool,
-    pub(crate) left_lineages: bool,
-}
-
-/// Rows that the commands of the running entry have added.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct NewRows {
-    pub(crate) reservations: usize,
-    pub(crate) lineages: usize,
-}
-
 /// The id index stores a *location* for each id: a row index, with this bit set if the row is a tombstone.
 const TOMBSTONE: u32 = 1 << 31;
 
 #[derive(Debug, Default)]
 pub(crate) struct DerivedState {
     pub(crate) registry: crate::book::registry::RegistryIndex,
-    /// See [`crate::Book::offer_plans`].
-    pub(crate) offered_plans: Vec<ParsedPlan>,
     ids: IdIndex,
     pub(crate) keys: Keys,
     pub(crate) holds: Holds,
@@ -146,18 +118,6 @@ pub(crate) struct DerivedState {
     pub(crate) tally: Tally,
     pub(crate) sums: Sums,
     pub(crate) shards: ShardIndex,
-    /// The index of the running command in its log entry.
-    pub(crate) position: u32,
-    pub(crate) touched: TouchedAccounts,
-    pub(crate) effects: Vec<Effect>,
-    /// While nobody takes the effects of ended reservations: how many there were.
-    pub(crate) endings_left_out: Option<usize>,
-    /// The rows that the running entry has added to the usage record.
-    pub(crate) rows: Rows,
-    pub(crate) sink: LineageOutput,
-    pub(crate) bytes: RowBytes,
-    pub(crate) work: TimerWork,
-    pub(crate) new_rows: NewRows,
 }
 
 impl DerivedState {

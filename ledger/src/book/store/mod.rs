@@ -4,6 +4,7 @@ pub(super) mod bytes;
 pub(super) mod cells;
 pub(super) mod counted;
 pub(super) mod derived;
+pub(super) mod entry;
 mod free_indexes;
 pub(super) mod hashing;
 mod id_index;
