@@ -248,7 +248,7 @@ impl Hold {
         }
     }
 
-    /// The model and the region that its request names. Only the book knows them, since [`crate::rules::NEIGHBOURS`].
+    /// The model and the region that its request names. Only the book knows them, since rules version 10.
     pub fn named(&self) -> &Named {
         &self.named
     }

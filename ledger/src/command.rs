@@ -190,7 +190,7 @@ pub enum Sender {
     Gateway,
     /// A caller of this tenant, directly or through a gateway's JSON API.
     Caller(TenantId),
-    /// An operator who reports usage. Since [`crate::rules::ONE_BILL`], such a report neither freezes nor is disputed.
+    /// An operator who reports usage. Since rules version 11, such a report neither freezes nor is disputed.
     Operator(ActorName),
 }
 

@@ -73,7 +73,7 @@ pub struct Credential {
     pub expires_at_ms: Option<u64>,
 }
 
-/// Options that only a tenant's key can have. They need the rules version [`NEIGHBOURS`](crate::rules::NEIGHBOURS).
+/// Options that only a tenant's key can have. They need rules version 10.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyOptions {
     /// Whether it is for forwarded requests only: its holder can neither reserve nor report.

@@ -77,7 +77,7 @@ pub enum EventKind {
         percent: u8,
         /// The tier that begins there; [`Tier::Normal`]: none does.
         tier: Tier,
-        /// The amounts; `None` before [`crate::rules::NEIGHBOURS`].
+        /// The amounts; `None` before rules version 10.
         progress: Option<Box<Progress>>,
     },
     /// A lineage went into debt: its subjects are suspended until it is repaid.

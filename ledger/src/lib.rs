@@ -51,7 +51,7 @@
 //!   indexes refer to it by this number. Later, another row may get the same one.
 //! - To *forget* a row removes it from memory.
 //! - `small_sum` is the part of the digest for the rows that are in no table: the sum of their hashes.
-//! - Constants such as `NEIGHBOURS` and `BOUNDED_WORK` are rules versions. `rules.rs` lists them.
+//! - Constants such as `USAGE_RECORD` and `BOUNDED_WORK` are rules versions. `rules.rs` lists them.
 
 #![cfg_attr(not(test), deny(clippy::arithmetic_side_effects))]
 

@@ -223,7 +223,7 @@ pub const WEBHOOK_SECRET_BYTES_MAX: usize = 64;
 
 /// Most credentials: a million keys, and some more.
 pub const CREDENTIALS_MAX: usize = 1 << 20;
-/// The same before [`crate::rules::NEIGHBOURS`].
+/// The same before rules version 10.
 pub const CREDENTIALS_MAX_EARLIER: usize = 65_536;
 /// Most labels of one plan, besides the built-in one.
 pub const LABELS_PER_PLAN_MAX: usize = 16;
@@ -256,7 +256,7 @@ pub const CREDENTIAL_LABEL_BYTES_MAX: usize = 256;
 /// The suggested wait for a free slot. Concurrency has no reset, and operations take seconds.
 pub const SLOT_RETRY_MS: u64 = 1_000;
 
-/// Most legs of one reservation before [`crate::rules::NEIGHBOURS`]. Since then, every limit of a plan may apply to one request.
+/// Most legs of one reservation before rules version 10. Since then, every limit of a plan may apply to one request.
 pub const LEGS_MAX: usize = 32;
 
 /// Most limits of one plan.

@@ -148,7 +148,7 @@ pub struct Header {
     pub last_row: u64,
     /// Book time of this cluster's first row, ms; 0: there is none yet.
     pub record_began_ms: u64,
-    /// The last generation from before [`crate::rules::PLAIN_CHANGES`], once that version is active.
+    /// The last generation from before rules version 12, once that version is active.
     pub earlier_generations: u64,
     /// The same for [`crate::rules::SPENT_ALERTS`].
     pub unarming_generations: u64,
@@ -552,7 +552,7 @@ pub enum FreezeCause {
         level: Level,
         /// The unit that was breached.
         unit: Unit,
-        /// The whole usage of the booking in this unit. 0: the freeze is older than [`crate::rules::NEIGHBOURS`].
+        /// The whole usage of the booking in this unit. 0: the freeze is older than rules version 10.
         used: u64,
     },
     /// An operator.

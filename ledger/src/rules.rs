@@ -50,7 +50,7 @@ use crate::webhook::Webhook;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = MODEL_NAMES;
+pub const RULES_VERSION_MAX: u32 = 15;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -123,8 +123,7 @@ pub const CAPACITY: u32 = 14;
 /// The version that brought events about outages of upstreams, and webhooks in plain text.
 pub const UPSTREAM_ALERTS: u32 = 14;
 
-/// The version that brought `other_names`, `key_only`, the command `LowerHold`, and `final` and `output_max` of a price.
-/// It also brought `rate_tokens`, `counts` of a rate, the deadline of attempts with slots, and the column `waited_ms`.
+/// The version since which a limit, a route or a freeze matches the `other_names` of a model too.
 pub const MODEL_NAMES: u32 = 15;
 
 /// The version from which a row of `settle_unknown_after` has the mark `lost`.
@@ -137,10 +136,141 @@ pub(crate) const LATE_SHARD_CLOSES: u32 = 15;
 /// The version that brought the plan keys `unit_name` and `refusal_advice`.
 pub(crate) const WORDING: u32 = 15;
 
-/// What every use of the usage record needs.
-pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };
+// The gates of the features that share a version above. Code asks for the feature that it needs.
 
-pub(crate) static LABELS_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a label") };
+/// Commands have a sender, and a gateway marks the reservations that it runs itself.
+pub(crate) const SENDERS: u32 = 10;
+
+/// The command `Report`.
+pub(crate) const USAGE_REPORTS: u32 = 10;
+
+/// The usage record.
+#[doc(hidden)]
+pub const USAGE_RECORD: u32 = 10;
+
+/// Shared limits book a large overrun as disputed.
+pub(crate) const DISPUTES: u32 = 10;
+
+/// A breach freezes only its user or key, names its usage, and spares a small overrun of a global limit in debt.
+pub(crate) const NARROW_FREEZES: u32 = 10;
+
+/// A tenant gets only a share of each ceiling, and only a new account is refused for lack of accounts.
+pub(crate) const TENANT_SHARES: u32 = 10;
+
+/// An estimate or `settle_unknown_after` ends unknown usage.
+pub(crate) const UNKNOWN_USAGE_ENDS: u32 = 10;
+
+/// Every limit of a plan may apply to one request.
+#[doc(hidden)]
+pub const MANY_LEGS: u32 = 10;
+
+/// Labels of requests, keys and tenants.
+#[doc(hidden)]
+pub const LABELS: u32 = 10;
+
+/// A `match` may name tenants and tiers.
+pub(crate) const AUDIENCES: u32 = 10;
+
+/// The command `SetAmount`.
+pub(crate) const SUBJECT_AMOUNTS: u32 = 10;
+
+/// Keys have options, and there may be a million of them.
+#[doc(hidden)]
+pub const KEY_OPTIONS: u32 = 10;
+
+/// The plan key `allowed_models`.
+pub(crate) const ALLOWED_MODELS: u32 = 10;
+
+/// The plan key `min_tokens`.
+pub(crate) const MIN_TOKENS: u32 = 10;
+
+/// The keys `when`, `each` and `per_million` of a price.
+pub(crate) const PRICE_QUANTITIES: u32 = 10;
+
+/// The plan key `notify`, and amounts in the events of thresholds.
+pub(crate) const ALERT_AMOUNTS: u32 = 10;
+
+/// Events of acts on the cluster.
+pub(crate) const ACT_EVENTS: u32 = 10;
+
+/// The platform's webhook, and webhooks in Slack's form.
+pub(crate) const PLATFORM_WEBHOOKS: u32 = 10;
+
+/// Old plans are kept as long as untouched lineages depend on them.
+pub(crate) const FORMATIVE_PLANS: u32 = 10;
+
+/// The command `Reverse`.
+pub(crate) const REFUNDS: u32 = 11;
+
+/// An operator's report neither freezes nor is disputed.
+pub(crate) const OPERATOR_REPORTS: u32 = 11;
+
+/// The used part of an ended boost becomes a grant.
+pub(crate) const BOOST_GRANTS: u32 = 11;
+
+/// The plan key `input_max`.
+pub(crate) const PRICE_INPUT_MAX: u32 = 11;
+
+/// The column `free_attempts`.
+#[doc(hidden)]
+pub const FREE_ATTEMPTS: u32 = 11;
+
+/// A full bucket stays full when it is raised.
+pub(crate) const FULL_BUCKETS: u32 = 12;
+
+/// A refund arms alerts again, names its tenant, is marked in its row, and waits for a dispute if it is partial.
+#[doc(hidden)]
+pub const REFUND_EFFECTS: u32 = 12;
+
+/// Nothing comes back of a shard whose usage an operator reports as unknown.
+pub(crate) const UNKNOWN_SHARD_USAGE: u32 = 12;
+
+/// `True` and `False` in a plan may have capitals.
+pub(crate) const CAPITALS: u32 = 12;
+
+/// The plan key `wait_max`. It is the first key of a plan's extension.
+#[doc(hidden)]
+pub const WAITING: u32 = 14;
+
+/// Limits of upstreams, and the option `full_rate` of a reserve.
+#[doc(hidden)]
+pub const PROVIDER_QUOTAS: u32 = 14;
+
+/// The command `LowerHold`.
+#[doc(hidden)]
+pub const LOWERED_HOLDS: u32 = 15;
+
+/// The option `key_only` of a reserve.
+#[doc(hidden)]
+pub const KEYED_RETRIES: u32 = 15;
+
+/// The option `next_attempt` of a reserve.
+#[doc(hidden)]
+pub const NEXT_ATTEMPTS: u32 = 15;
+
+/// Rates hold and book `rate_tokens`, may have `counts`, and their debt makes no event.
+#[doc(hidden)]
+pub const RATE_TOKENS: u32 = 15;
+
+/// An attempt that holds slots has a short usage deadline.
+pub(crate) const ATTEMPT_DEADLINES: u32 = 15;
+
+/// The key `output_max` of a price.
+#[doc(hidden)]
+pub const PRICE_OUTPUT_MAX: u32 = 15;
+
+/// The key `final` of a price.
+#[doc(hidden)]
+pub const FINAL_PRICES: u32 = 15;
+
+/// The column `waited_ms`.
+#[doc(hidden)]
+pub const WAIT_TIMES: u32 = 15;
+
+/// What every use of the usage record needs.
+pub static RECORD_NEED: Need = Need { rules_version: USAGE_RECORD, what: Cow::Borrowed("the usage record") };
+
+pub(crate) static LABELS_NEED: Need = Need { rules_version: LABELS, what: Cow::Borrowed("a label") };
 
 /// The need of a feature that `rules_version` brought. `what`: its name in messages.
 pub(crate) fn needs_version(rules_version: u32, what: &'static str) -> Option<Need> {
@@ -165,15 +295,17 @@ pub(crate) fn need_of_webhook(owner: &TenantId, webhook: Option<&Webhook>) -> Op
         Some(webhook) if webhook.url.has_text_mark() => {
             needs_version(UPSTREAM_ALERTS, "a webhook in plain text")
         }
-        _ if owner.is_platform() => needs_version(NEIGHBOURS, "the webhook of the platform"),
-        Some(webhook) if webhook.url.is_marked() => needs_version(NEIGHBOURS, "a webhook in Slack's form"),
+        _ if owner.is_platform() => needs_version(PLATFORM_WEBHOOKS, "the webhook of the platform"),
+        Some(webhook) if webhook.url.is_marked() => {
+            needs_version(PLATFORM_WEBHOOKS, "a webhook in Slack's form")
+        }
         _ => None,
     }
 }
 
 /// As [`Command::need_beyond`], for the labels of a request.
 pub fn need_of_labels(labels: &SentLabels, active_version: u32) -> Option<Need> {
-    (active_version < NEIGHBOURS && !labels.named.is_empty()).then(|| LABELS_NEED.clone())
+    (active_version < LABELS && !labels.named.is_empty()).then(|| LABELS_NEED.clone())
 }
 
 /// A feature, with the rules version that it needs.

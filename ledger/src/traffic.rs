@@ -1,6 +1,6 @@
 //! What gateways have counted: answered and refused requests, by hour. These sums are for people; no decision depends on them.
 //!
-//! Since [`crate::rules::NEIGHBOURS`], the book adds nothing to its hours: the usage record has the requests and the refusals.
+//! Since rules version 10, the book adds nothing to its hours: the usage record has the requests and the refusals.
 
 use std::collections::BTreeMap;
 

@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::limits::LEGS_MAX;
 use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError, PlanExtension};
-use holdfast_proto::ledger::rules::NEIGHBOURS;
+use holdfast_proto::ledger::rules::MANY_LEGS;
 use holdfast_yaml::{Limits, Node, read_strict};
 
 pub use budgets::{about_new_key, above_a_wider_budget};
@@ -126,7 +126,7 @@ impl Review {
     }
 
     /// Finds routes on which more than `LEGS_MAX` limits apply to one request. The ledger supports this only from rules
-    /// version 10 (`NEIGHBOURS`) on.
+    /// version 10 (`MANY_LEGS`) on.
     pub fn too_many_limits(&self) -> Vec<PlanError> {
         let limits = &self.plan.limits;
         if limits.len() <= LEGS_MAX {
@@ -137,7 +137,7 @@ impl Review {
             let count = |example: Example| matches.iter().filter(|matches| example.fits(matches)).count();
             let count = self.requests_of(at, None, &matches).map(count).find(|count| *count > LEGS_MAX)?;
             let problem = format!(
-                "{count} limits apply to one request, so it would be refused: more than {LEGS_MAX} need rules version {NEIGHBOURS}"
+                "{count} limits apply to one request, so it would be refused: more than {LEGS_MAX} need rules version {MANY_LEGS}"
             );
             Some(self.make_route_error(at, &[], problem))
         };

@@ -15,7 +15,7 @@ use crate::book::RowBytes;
 use crate::event::EventKind;
 use crate::ids::ActorName;
 use crate::limits::SHARD_RUNS_MAX;
-use crate::rules::{LATE_SHARD_CLOSES, PLAIN_CHANGES};
+use crate::rules::{LATE_SHARD_CLOSES, UNKNOWN_SHARD_USAGE};
 use crate::shard::{
     CloseShard, RunTwice, Shard, ShardCloser, ShardCorrection, ShardHolder, ShardRun, ShardState, ShardStep,
     ShardUsage,
@@ -29,7 +29,9 @@ impl Book {
         let allows_late_close = self.header.rules_version >= LATE_SHARD_CLOSES;
         check_closer(row, &close.by, allows_late_close)?;
         let mut said = check_usage(row, close)?;
-        if matches!(close.by, ShardCloser::Operator { .. }) && self.header.rules_version >= PLAIN_CHANGES {
+        if matches!(close.by, ShardCloser::Operator { .. })
+            && self.header.rules_version >= UNKNOWN_SHARD_USAGE
+        {
             widen_unknown(row, &mut said);
         }
         let conflict = Refusal::ShardConflict { state: row.state };

@@ -7,7 +7,7 @@ use crate::capacity::ReserveOptions;
 use crate::command::{Command, Sender};
 use crate::ids::TenantId;
 use crate::labels::SentLabels;
-use crate::rules::NEIGHBOURS;
+use crate::rules::SENDERS;
 use crate::usage::Details;
 
 /// What was sent with a command. A plain command has no sender, labels, options or details.
@@ -26,7 +26,7 @@ impl<'a> CommandContext<'a> {
         match command {
             // Nodes of earlier releases ignore these fields, so all nodes must do the same until their version is active. The
             // leader can then include them under every version.
-            Command::Sent { by, labels, details, options, command } if rules_version >= NEIGHBOURS => {
+            Command::Sent { by, labels, details, options, command } if rules_version >= SENDERS => {
                 let options = options.as_deref().unwrap_or(ReserveOptions::none());
                 (command, CommandContext { sender: by.as_ref(), labels, options, details })
             }

@@ -22,8 +22,9 @@ use crate::limits::{ID_AHEAD_MS, LABEL_BYTES_PER_COST};
 use crate::member::RetireMember;
 use crate::registry::WriteEntry;
 use crate::rules::{
-    LABELS_NEED, MEMBER_CHANGES, MODEL_NAMES, NEIGHBOURS, Need, ONE_BILL, RECORD_NEED, REGISTRY,
-    TRAFFIC_REPORTS, need_of_holder, need_of_shards, need_of_webhook, needs_version,
+    ACT_EVENTS, DISPUTES, KEY_OPTIONS, LABELS_NEED, LOWERED_HOLDS, MEMBER_CHANGES, Need, RECORD_NEED,
+    REFUNDS, REGISTRY, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_holder, need_of_shards,
+    need_of_webhook, needs_version,
 };
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
 use crate::traffic::ReportTraffic;
@@ -94,7 +95,7 @@ table::commands! {
     /// Lower what a started reservation holds, without ending it.
     LowerHold(LowerHold) {
         apply: book.apply_lower_hold(it),
-        needs: needs_version(MODEL_NAMES, "lowering a hold"),
+        needs: needs_version(LOWERED_HOLDS, "lowering a hold"),
         actor: None,
         reservation: it.id,
     }
@@ -109,7 +110,7 @@ table::commands! {
     /// Book usage that happened without a hold, whatever is left.
     Report(Box<Report>) {
         apply: book.apply_report(it, context),
-        needs: needs_version(NEIGHBOURS, "a report of usage"),
+        needs: needs_version(USAGE_REPORTS, "a report of usage"),
         actor: None,
         reservation: it.id,
         cost: 3,
@@ -117,7 +118,7 @@ table::commands! {
     /// An operator confirms or voids disputed usage.
     ResolveDispute(ResolveDispute) {
         apply: book.apply_resolve_dispute(it),
-        needs: needs_version(NEIGHBOURS, "disputed usage"),
+        needs: needs_version(DISPUTES, "disputed usage"),
         actor: Some(&mut it.actor),
     }
     /// Publish a plan.
@@ -139,7 +140,7 @@ table::commands! {
     /// Set or remove the amount of a limit for one subject.
     SetAmount(SetAmount) {
         apply: book.apply_set_amount(it),
-        needs: needs_version(NEIGHBOURS, "an amount for one subject"),
+        needs: needs_version(SUBJECT_AMOUNTS, "an amount for one subject"),
         actor: Some(&mut it.actor),
     }
     /// An operator stops admissions for a subject and route.
@@ -156,7 +157,7 @@ table::commands! {
     }
     /// Take back a booking, whole or in part.
     Reverse(Box<Reverse>) {
-        apply: book.apply_reverse(it), needs: needs_version(ONE_BILL, "a reversal"), actor: Some(&mut it.actor), cost: 3,
+        apply: book.apply_reverse(it), needs: needs_version(REFUNDS, "a reversal"), actor: Some(&mut it.actor), cost: 3,
     }
     /// Set or remove the webhook of a tenant.
     SetWebhook(SetWebhook) {
@@ -177,7 +178,7 @@ table::commands! {
     /// As [`Command::SetCredential`], for a tenant's key with its options and its own amounts.
     SetKey(Box<SetKey>) {
         apply: book.apply_set_key(it),
-        needs: needs_version(NEIGHBOURS, "a key with options or amounts"),
+        needs: needs_version(KEY_OPTIONS, "a key with options or amounts"),
         actor: Some(&mut it.set.actor),
     }
     /// Remove a credential. Its secret no longer works.
@@ -230,7 +231,7 @@ table::commands! {
     /// Write an event about an action on the cluster itself, such as a backup. The leader proposes it.
     RecordAct(Box<Act>) {
         apply: book.apply_record_act(it),
-        needs: needs_version(NEIGHBOURS, "the event of an act"),
+        needs: needs_version(ACT_EVENTS, "the event of an act"),
         actor: Some(&mut it.actor),
     }
     /// Set or remove an entry of the registry, if it has the expected version.

@@ -4,7 +4,7 @@ use crate::answer::Answer;
 use crate::book::Book;
 use crate::event::EventKind;
 use crate::ids::ActorName;
-use crate::rules::{PLAIN_CHANGES, RULES_VERSION_MAX, SPENT_ALERTS};
+use crate::rules::{FULL_BUCKETS, RULES_VERSION_MAX, SPENT_ALERTS};
 
 impl Book {
     pub(super) fn apply_raise_rules(&mut self, rules_version: u32, actor: Option<&ActorName>) -> Answer {
@@ -27,7 +27,7 @@ impl Book {
         );
         // These two versions alter how a change of a limit affects a balance. Balances apply such changes only when
         // they are next used. So the header records the last configuration version that still follows the old rules.
-        if self.header.rules_version < PLAIN_CHANGES && rules_version >= PLAIN_CHANGES {
+        if self.header.rules_version < FULL_BUCKETS && rules_version >= FULL_BUCKETS {
             self.header.earlier_generations = self.header.generation;
         }
         if self.header.rules_version < SPENT_ALERTS && rules_version >= SPENT_ALERTS {

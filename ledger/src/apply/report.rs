@@ -13,7 +13,7 @@ use crate::book::{Admission, Book, Ceiling, HoldTimes, Legs, Path};
 use crate::command::{Report, Reserve, Sender};
 use crate::ids::OperationId;
 use crate::record::Lane;
-use crate::rules::ONE_BILL;
+use crate::rules::OPERATOR_REPORTS;
 use crate::shadow::{ShadowDecision, Undecided};
 use crate::unit::Amounts;
 
@@ -86,7 +86,7 @@ impl Book {
         };
         let mut row = self.new_reservation(path, reserve, admission);
         row.extras_mut().reported = true;
-        if self.header.rules_version >= ONE_BILL
+        if self.header.rules_version >= OPERATOR_REPORTS
             && let Some(Sender::Operator(actor)) = context.sender
         {
             row.extras_mut().resolved_by = Some(actor.clone());

@@ -11,7 +11,7 @@ use crate::event::{Act, EventKind};
 use crate::exact::Exact;
 use crate::limits::REVERSALS_IN_PART_MAX;
 use crate::record::{Leg, LimitKind};
-use crate::rules::PLAIN_CHANGES;
+use crate::rules::REFUND_EFFECTS;
 use crate::unit::{Amounts, saturate};
 use crate::usage::refund::{REVERSED, Refund};
 use crate::usage::reversal::{Obstacle, Part, RecordedLeg, Reverse, Reversed, ReversedBooking};
@@ -32,10 +32,10 @@ impl Book {
             return Err(Refusal::AdjustmentConflict);
         }
         let part = self.compute_next_reversal(reverse, &parts)?;
-        // Disputed usage waits for an operator's confirmation, and a reversal voids it. Since `PLAIN_CHANGES`, such a
+        // Disputed usage waits for an operator's confirmation, and a reversal voids it. Since `REFUND_EFFECTS`, such a
         // booking can be refunded only as a whole.
         let is_disputed = self.disputes.get(&booking.id).is_some_and(|dispute| !dispute.is_sum);
-        if is_disputed && !part.left.is_empty() && self.header.rules_version >= PLAIN_CHANGES {
+        if is_disputed && !part.left.is_empty() && self.header.rules_version >= REFUND_EFFECTS {
             return Err(Refusal::Reversal(Obstacle::Disputed));
         }
         if parts.is_empty() {
@@ -123,7 +123,7 @@ impl Book {
             lineage.refund_after_epoch(amount.into(), sink);
             None
         };
-        if changed.is_some_and(|leg| leg.amount > 0) && self.header.rules_version >= PLAIN_CHANGES {
+        if changed.is_some_and(|leg| leg.amount > 0) && self.header.rules_version >= REFUND_EFFECTS {
             self.rearm_thresholds(row_index);
         }
         self.store_lineage_output(row_index);
@@ -147,7 +147,7 @@ impl Book {
         self.entry.rows.reversals.insert(self.header.last_row, reverse.clone());
         let id = booking.id;
         let actor = actor.clone();
-        let act = if self.header.rules_version >= PLAIN_CHANGES {
+        let act = if self.header.rules_version >= REFUND_EFFECTS {
             let tenant = booking.who.tenant.clone();
             let user = booking.who.user.clone();
             let currency = booking.currency.clone();

@@ -16,7 +16,7 @@ use crate::labels::{LineageId, SetAmount};
 use crate::limits::{CREDENTIALS_MAX, CREDENTIALS_MAX_EARLIER};
 use crate::plan::{LabelSource, Override};
 use crate::record::Lane;
-use crate::rules::NEIGHBOURS;
+use crate::rules::KEY_OPTIONS;
 
 impl Book {
     pub(super) fn apply_set_key(&mut self, key: &SetKey) -> Result<Answer, Refusal> {
@@ -64,7 +64,7 @@ impl Book {
 
     /// Most credentials under the active rules.
     pub(crate) fn credentials_max(&self) -> usize {
-        if self.header.rules_version >= NEIGHBOURS { CREDENTIALS_MAX } else { CREDENTIALS_MAX_EARLIER }
+        if self.header.rules_version >= KEY_OPTIONS { CREDENTIALS_MAX } else { CREDENTIALS_MAX_EARLIER }
     }
 
     /// Returns false if the same credential with the same options is stored already.

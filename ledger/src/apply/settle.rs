@@ -17,7 +17,7 @@ use crate::labels::{KEY, Labels, LineageId};
 use crate::limits::FREEZES_PER_TENANT_MAX;
 use crate::plan::{LabelSource, Level, Route};
 use crate::record::{Freeze, FreezeCause, FreezeScope, Lane, Leg};
-use crate::rules::NEIGHBOURS;
+use crate::rules::{NARROW_FREEZES, UNKNOWN_USAGE_ENDS};
 use crate::unit::{Amounts, Unit};
 use crate::usage::Details;
 
@@ -47,7 +47,8 @@ impl Book {
             }
             return Err(Refusal::Conflict { state });
         }
-        if settle.estimated && state == State::UsageUnknown && self.header.rules_version < NEIGHBOURS {
+        if settle.estimated && state == State::UsageUnknown && self.header.rules_version < UNKNOWN_USAGE_ENDS
+        {
             // Under earlier rules, an estimate does not end unknown usage.
             return Err(Refusal::WrongState { state });
         }
@@ -144,7 +145,7 @@ impl Book {
         });
         let mut frozen = narrowest.map_or(Level::Global, |key| key.owner());
         let whole_tenant = FreezeScope::of_route(subject.tenant.clone(), None, subject.route.clone());
-        if frozen > Level::Global && self.header.rules_version >= NEIGHBOURS {
+        if frozen > Level::Global && self.header.rules_version >= NARROW_FREEZES {
             // If the tenant has too many freezes, the whole tenant is frozen on this route.
             if self.derived.shares.row_count(Some(&subject.tenant), RowKind::Freeze) >= FREEZES_PER_TENANT_MAX
             {
@@ -185,8 +186,11 @@ impl Book {
         let id = row.id;
         let lane = row.lane();
         let (scope, labels, frozen) = self.scope_to_freeze(row, breach);
-        let used =
-            if self.header.rules_version >= NEIGHBOURS { actual.get(breach.unit).unwrap_or(0) } else { 0 };
+        let used = if self.header.rules_version >= NARROW_FREEZES {
+            actual.get(breach.unit).unwrap_or(0)
+        } else {
+            0
+        };
         let named = breach.leg.or_else(|| self.narrowest_leg(row, breach.unit));
         if frozen > Level::Global
             && let Some(named) = named

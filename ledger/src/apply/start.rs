@@ -8,7 +8,7 @@ use crate::book::{Book, BookReservation};
 use crate::command::Start;
 use crate::limits::ATTEMPT_DEADLINE_MS;
 use crate::plan::Level;
-use crate::rules::MODEL_NAMES;
+use crate::rules::ATTEMPT_DEADLINES;
 use crate::unit::Unit;
 
 impl Book {
@@ -60,7 +60,7 @@ impl Book {
     /// Whether [`ATTEMPT_DEADLINE_MS`] bounds the usage deadline of a reservation.
     pub(super) fn has_attempt_deadline(&self, row: &BookReservation) -> bool {
         // All limits of upstreams are global, so the legs rule out most other reservations before their names are read.
-        self.header.rules_version >= MODEL_NAMES
+        self.header.rules_version >= ATTEMPT_DEADLINES
             && row.hold.legs.iter().any(|leg| leg.unit == Unit::Slots && leg.level == Level::Global)
             && row.hold.named.upstream().is_some()
     }

@@ -33,7 +33,7 @@ macro_rules! commands {
         pub enum Command {
             $($(#[$doc])* $name($content),)*
             /// A command with who sends it, and with its labels: see [`Command::sent_by`] and [`Command::with_labels`]. Before
-            /// [`crate::rules::NEIGHBOURS`], the sender and the labels of its credential have no effect.
+            /// rules version 10, the sender and the labels of its credential have no effect.
             Sent {
                 /// Who sends it.
                 by: Option<Sender>,

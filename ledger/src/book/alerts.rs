@@ -14,7 +14,7 @@ use crate::exact::Exact;
 use crate::limits::HELD_FULL_MS_MAX;
 use crate::plan::{runs_out_ms, should_alert_on_forecast};
 use crate::record::Lineage;
-use crate::rules::{NEIGHBOURS, SPENT_ALERTS};
+use crate::rules::{ALERT_AMOUNTS, SPENT_ALERTS};
 use crate::unit::{Amounts, Unit, saturate};
 
 impl Book {
@@ -140,7 +140,7 @@ impl Book {
         }
         row.crossed |= threshold_bit(percent);
         let row = self.lineages.get(row_index);
-        let progress = (self.header.rules_version >= NEIGHBOURS)
+        let progress = (self.header.rules_version >= ALERT_AMOUNTS)
             .then(|| Box::new(self.build_progress(row, percent, ratio)));
         let lineage = Arc::clone(&row.key);
         let epoch_start_ms = row.current.epoch_start_ms;

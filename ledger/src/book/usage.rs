@@ -1,4 +1,4 @@
-//! Makes the rows of the usage record, which exists since `NEIGHBOURS`.
+//! Makes the rows of the usage record, which exists since `USAGE_RECORD`.
 //!
 //! A row has a leg for each budget account that it changes. The leg's change is computed from the command, but its
 //! balance is read from the account. So adding up the rows reveals any booking that differs from its row.
@@ -17,7 +17,7 @@ use crate::ids::ReservationId;
 use crate::limits::LAST_RUNS_KEPT_MAX;
 use crate::plan::Level;
 use crate::record::{Account, Columns, Leg, LimitKind, Lineage};
-use crate::rules::NEIGHBOURS;
+use crate::rules::USAGE_RECORD;
 use crate::shard::Shard;
 use crate::unit::{Amounts, Unit};
 use crate::usage::{Booked, Booking, BookingKind, Change, Content, Details, LastRun, Row, RowLeg, Rows, Who};
@@ -56,7 +56,7 @@ impl Book {
 
     #[inline]
     pub(crate) fn is_recording(&self) -> bool {
-        self.header.rules_version >= NEIGHBOURS
+        self.header.rules_version >= USAGE_RECORD
     }
 
     /// Writes the cluster's first row, if it is due.

@@ -11,7 +11,7 @@ pub use self::attempt::UpstreamAttempt;
 pub use self::line::{BalanceDemand, Demand, LineRefusal, Waiting};
 use crate::ids::{ReservationId, UpstreamName};
 use crate::plan::OtherNames;
-use crate::rules::{CAPACITY, MODEL_NAMES, Need, needs_version};
+use crate::rules::{KEYED_RETRIES, Need, PROVIDER_QUOTAS, RATE_TOKENS, needs_version};
 
 /// What a reserve says beside its request. It is no part of the request's digest. A report and the issue of a shard can
 /// have only `other_names`, and a settlement only `rate_tokens`.
@@ -87,13 +87,13 @@ impl ReserveOptions {
     /// The version requirement of the newest option that is set.
     pub(crate) fn need(&self) -> Option<Need> {
         if self.key_only {
-            return needs_version(MODEL_NAMES, "a reserve with `key_only`");
+            return needs_version(KEYED_RETRIES, "a reserve with `key_only`");
         }
         if self.rate_tokens.is_some() {
-            return needs_version(MODEL_NAMES, "a command with `rate_tokens`");
+            return needs_version(RATE_TOKENS, "a command with `rate_tokens`");
         }
         if self.other_names.is_empty() && self.matter_to_book() {
-            return needs_version(CAPACITY, "a reserve with `upstream` or `full_rate`");
+            return needs_version(PROVIDER_QUOTAS, "a reserve with `upstream` or `full_rate`");
         }
         self.other_names.need()
     }

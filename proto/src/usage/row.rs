@@ -1,7 +1,7 @@
 //! Writes and reads a row of the usage record as nodes store it on disk. This is a protobuf `UsageRow` without its
 //! number, and with `legs` and `receipt` as its last fields.
 //!
-//! `PLAIN_CHANGES`, `SPENT_ALERTS` and `LOST_MARKS` are rules versions: a row's format changes only with that version, so that nodes
+//! `REFUND_EFFECTS`, `SPENT_ALERTS` and `LOST_MARKS` are rules versions: a row's format changes only with that version, so that nodes
 //! of different releases store the same bytes.
 //!
 //! In this file, a *booking* is only a row without the receipt of a reservation: for example an adjustment, a run or a
@@ -17,7 +17,7 @@ use holdfast_ledger::event::EventKind;
 use holdfast_ledger::event::{Event, Statement};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::record::{Columns, Lane};
-use holdfast_ledger::rules::{LOST_MARKS, PLAIN_CHANGES, SPENT_ALERTS};
+use holdfast_ledger::rules::{LOST_MARKS, REFUND_EFFECTS, SPENT_ALERTS};
 use holdfast_ledger::usage::reversal::Reverse;
 use holdfast_ledger::usage::{Booking, BookingKind, Content, Row, RowLeg, Who};
 use holdfast_ledger::{Amounts, Unit};
@@ -69,7 +69,7 @@ pub(super) mod field {
     pub const REVERSAL: u32 = 32;
 }
 
-/// Stands for every rules version before `PLAIN_CHANGES`. They all have the same format of rows.
+/// Stands for every rules version before `REFUND_EFFECTS`. They all have the same format of rows.
 const OLDEST_RULES: u32 = 0;
 
 /// What the rows of one entry have in common.
@@ -104,7 +104,7 @@ pub fn put_row(out: &mut Vec<u8>, row: &Row, context: &RowContext<'_>) {
     put_any_row(out, row, None, context);
 }
 
-/// Appends a row that may be a reversal, in the oldest format. It is `put_row_by_rules` for versions before `PLAIN_CHANGES`.
+/// Appends a row that may be a reversal, in the oldest format. It is `put_row_by_rules` for versions before `REFUND_EFFECTS`.
 #[doc(hidden)]
 pub fn put_any_row(out: &mut Vec<u8>, row: &Row, reversal: Option<&Reverse>, context: &RowContext<'_>) {
     put_row_by_rules(out, row, reversal, OLDEST_RULES, context);
@@ -124,7 +124,7 @@ pub fn put_row_by_rules(
     fixed64::encode(field::RECORD, &context.record, out);
     put_number(out, field::AT_MS, context.at_ms);
     put_number(out, field::REVISION, *revision);
-    put_number(out, field::REVERSAL, (reversal.is_some() && rules_version >= PLAIN_CHANGES).into());
+    put_number(out, field::REVERSAL, (reversal.is_some() && rules_version >= REFUND_EFFECTS).into());
     match content {
         Content::Beginning { generation } => {
             put_number(out, field::KIND, UsageKind::Beginning as u64);

@@ -18,7 +18,7 @@ use holdfast_proto::access::Role;
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::ids::{ActorName, TenantId, UserId};
 use holdfast_proto::ledger::plan::{ParsedPlan, Plan};
-use holdfast_proto::ledger::rules::NEIGHBOURS;
+use holdfast_proto::ledger::rules::USAGE_RECORD;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
@@ -262,7 +262,7 @@ impl Visitor {
 
 pub(super) const NO_CURSOR: &str = "after is no cursor; it must be `next` of the page before";
 
-/// Fails unless the cluster has activated rules version 10 (`NEIGHBOURS`), which also brought the usage record. Nodes
+/// Fails unless the cluster has activated rules version 10 (`USAGE_RECORD`), which also brought the usage record. Nodes
 /// of earlier releases would not restrict a caller to the data that it may access.
 async fn check_rules(api: &JsonApi) -> Result<(), Problem> {
     if api.admission.policy().is_some_and(|policy| policy.has_record()) {
@@ -278,7 +278,7 @@ async fn check_rules(api: &JsonApi) -> Result<(), Problem> {
         Err(error) if error.reason() == Some(ErrorReason::Unsupported) => 0,
         Err(error) => return Err(convert_call_error(error).into()),
     };
-    if version < NEIGHBOURS {
+    if version < USAGE_RECORD {
         return Err(unsupported(
             "the admin API works after the cluster's upgrade is finished: `holdfast upgrade finish`",
         ));

@@ -222,7 +222,7 @@ impl RoutedRequest {
             next_attempt: next_attempt.map(Box::new),
             full_rate: !request.minimum.is_empty() && policy.has_full_rate(),
             // The key has a digest of the content, which no new price or limit changes.
-            key_only: key.is_some() && policy.has_model_names(),
+            key_only: key.is_some() && policy.has_keyed_retries(),
             rate_tokens: rate_amount.map(|amount| amount.tokens),
             ..ReserveOptions::default()
         }

@@ -378,7 +378,7 @@ impl UsageTally {
     /// Tells the operator if the model of the response has replaced the price in the requested name's own entry.
     fn advise_final(&self, services: &Services) {
         let Some((model, price)) = self.model.as_ref().zip(self.price.as_deref()) else { return };
-        let Some(policy) = self.prices.policy.as_ref().filter(|policy| policy.has_model_names()) else {
+        let Some(policy) = self.prices.policy.as_ref().filter(|policy| policy.has_final_prices()) else {
             return;
         };
         let model = model.as_str();

@@ -12,7 +12,7 @@ use crate::exact::{Exact, ExactSum};
 use crate::ids::{IdempotencyKey, ReservationId, TenantId};
 use crate::plan::Limit;
 use crate::record::{ClosedAccount, Leg, LimitKind, Lineage};
-use crate::rules::MODEL_NAMES;
+use crate::rules::RATE_TOKENS;
 use crate::unit::{Amounts, Unit};
 use crate::usage::Content;
 
@@ -114,7 +114,7 @@ impl Book {
         // A bucket of tokens that has left the plan may have been a rate.
         let is_rate =
             row.unit == Unit::Tokens && row.kind == LimitKind::Bucket && limit.is_none_or(Limit::is_rate);
-        limit.is_some_and(Limit::is_upstream_limit) || (is_rate && self.header.rules_version >= MODEL_NAMES)
+        limit.is_some_and(Limit::is_upstream_limit) || (is_rate && self.header.rules_version >= RATE_TOKENS)
     }
 
     /// The amounts that open reservations of the current epoch hold on earlier accounts of a lineage.

@@ -11,7 +11,7 @@ use crate::exact::Exact;
 use crate::plan::OtherNames;
 use crate::plan::{Level, Route};
 use crate::record::{FreezeScope, Lane, Leg, Lineage};
-use crate::rules::NEIGHBOURS;
+use crate::rules::{DISPUTES, NARROW_FREEZES};
 use crate::unit::{Amounts, Unit, saturate};
 
 /// Usage past a maximum of the plan.
@@ -75,7 +75,7 @@ impl Book {
             // An overrun of at most the booked amount causes no freeze on a global limit that is in debt already.
             // Otherwise one tenant could fill the debt of that limit, and the next small overrun would freeze another
             // tenant.
-            let is_innocent = self.header.rules_version >= NEIGHBOURS
+            let is_innocent = self.header.rules_version >= NARROW_FREEZES
                 && of.level == Level::Global
                 && lineage.debt > 0
                 && over <= booked;
@@ -91,7 +91,7 @@ impl Book {
     pub(crate) fn find_excess(&self, row: &BookReservation, actual: &Amounts, booked: &Amounts) -> Excess {
         let is_over = actual.iter().any(|(unit, used)| used > booked.get(unit).unwrap_or(0));
         // The shadow lane refuses nobody, so nobody needs protection there.
-        if is_over && self.header.rules_version >= NEIGHBOURS && row.lane() == Lane::Enforced {
+        if is_over && self.header.rules_version >= DISPUTES && row.lane() == Lane::Enforced {
             self.excess_of_overrun(row, actual, booked)
         } else {
             Excess::NONE

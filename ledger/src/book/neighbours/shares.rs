@@ -1,5 +1,5 @@
 //! Counts the rows of each tenant, such as open reservations, and refuses new ones beyond their ceiling or beyond the
-//! tenant's share of it. docs/reference/limits.md lists the ceilings. Shares apply since `NEIGHBOURS`.
+//! tenant's share of it. docs/reference/limits.md lists the ceilings. Shares apply since `TENANT_SHARES`.
 //!
 //! A share binds only while more than half of its ceiling is used. So one tenant can have half of the book, and the other half
 //! stays for those that have little.
@@ -20,7 +20,7 @@ use crate::limits::{
 use crate::plan::Ceilings;
 use crate::query::CeilingUse;
 use crate::record::Lane;
-use crate::rules::{BOUNDED_WORK, NEIGHBOURS};
+use crate::rules::{BOUNDED_WORK, TENANT_SHARES};
 
 /// The newer half of the events that the book can keep. Shares of events are counted there.
 pub(crate) const NEWER_EVENTS: usize = EVENTS_KEPT_MAX / 2;
@@ -149,7 +149,7 @@ impl Book {
                 ("reservations", RowKind::Reservation, RESERVATIONS_KEPT_MAX_EARLIER)
             }
             Ceiling::Reservations => ("reservations", RowKind::Reservation, reservations),
-            Ceiling::Estimates if self.header.rules_version < NEIGHBOURS => {
+            Ceiling::Estimates if self.header.rules_version < TENANT_SHARES => {
                 ("estimates", RowKind::Estimate, usize::MAX)
             }
             Ceiling::Estimates => ("estimates", RowKind::Estimate, reservations / 4),
@@ -178,7 +178,7 @@ impl Book {
     #[inline]
     pub(crate) fn tenant_share(&self, used: usize, most: usize) -> Option<usize> {
         let share = || (most as u64).times(u64::from(self.active_ceilings().tenant_share_percent)) / 100;
-        (used > most / 2 && self.header.rules_version >= NEIGHBOURS).then(|| share().max(1) as usize)
+        (used > most / 2 && self.header.rules_version >= TENANT_SHARES).then(|| share().max(1) as usize)
     }
 
     /// Refuses a tenant whose events push those of others out of the book before webhooks and gateways can read them.

@@ -10,7 +10,7 @@ use crate::exact::Exact;
 use crate::ids::TenantId;
 use crate::limits::LEGS_MAX;
 use crate::record::{Lane, Leg, Lineage};
-use crate::rules::NEIGHBOURS;
+use crate::rules::{MANY_LEGS, TENANT_SHARES};
 use crate::unit::Amounts;
 
 /// The lineages of a path that the book does not have yet. Each is in the state of a newly opened lineage, and comes with its
@@ -80,14 +80,14 @@ impl Book {
         })
     }
 
-    /// Before [`NEIGHBOURS`], a lane with too many accounts also refuses requests that need no new one.
+    /// Before [`TENANT_SHARES`], a lane with too many accounts also refuses requests that need no new one.
     pub(crate) fn check_accounts_under_old_rules(&self, lane: Lane) -> Result<(), Refusal> {
-        if self.header.rules_version < NEIGHBOURS { self.check_new_account(lane, None) } else { Ok(()) }
+        if self.header.rules_version < TENANT_SHARES { self.check_new_account(lane, None) } else { Ok(()) }
     }
 
     /// Refuses to open these lineages if their lane or their tenant has too many accounts, or too many values of a label.
     pub(crate) fn check_new_accounts(&self, unopened: &NewLineages) -> Result<(), Refusal> {
-        if self.header.rules_version < NEIGHBOURS {
+        if self.header.rules_version < TENANT_SHARES {
             return Ok(());
         }
         unopened.iter().try_for_each(|(_, new)| {
@@ -106,7 +106,7 @@ impl Book {
 
     /// Refuses a path with more limits than a reservation can have legs.
     pub(crate) fn check_legs(&self, path: &Path) -> Result<(), Refusal> {
-        if path.legs.len() > LEGS_MAX && self.header.rules_version < NEIGHBOURS {
+        if path.legs.len() > LEGS_MAX && self.header.rules_version < MANY_LEGS {
             return Err(Refusal::Overloaded { ceiling: "legs" });
         }
         Ok(())

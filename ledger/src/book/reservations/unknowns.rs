@@ -1,6 +1,6 @@
 //! Lists the reservations with unknown usage, so that operators and callers can settle them. Their amounts stay held.
 //! This file also runs their timers: after a while their concurrency slots return, and the plan may have them settled
-//! with the held amounts. The timers run only since `NEIGHBOURS`.
+//! with the held amounts. The timers run only since `UNKNOWN_USAGE_ENDS`.
 
 use std::ops::Bound;
 
@@ -8,7 +8,7 @@ use crate::answer::{Estimate, Receipt, State};
 use crate::book::{Book, BookReservation, IdRow, MissingEpochBounds};
 use crate::ids::{ReservationId, TenantId};
 use crate::query::UnknownUsage;
-use crate::rules::NEIGHBOURS;
+use crate::rules::UNKNOWN_USAGE_ENDS;
 use crate::unit::{Amounts, Unit};
 use crate::usage::Details;
 
@@ -104,7 +104,7 @@ impl Book {
 
     /// When the next timer of a reservation with unknown usage is due, ms.
     pub(crate) fn next_unknown_ms(&self) -> Option<u64> {
-        if self.header.rules_version < NEIGHBOURS {
+        if self.header.rules_version < UNKNOWN_USAGE_ENDS {
             return None;
         }
         self.derived.unknown_due.first().map(|(due_ms, _)| *due_ms)

@@ -20,7 +20,7 @@ use crate::limits::{
     STATEMENTS_KEPT_MS_MIN, TIERS_PER_PLAN_MAX, WEIGHT_MAX,
 };
 use crate::plan::{Ceilings, Limit, Overrides, Plan, PlanExtension, TenantRecord};
-use crate::rules::{NEIGHBOURS, STATEMENTS_KEPT};
+use crate::rules::{ALLOWED_MODELS, LABELS, STATEMENTS_KEPT, TENANT_SHARES};
 
 const KEYS: [&str; 17] = [
     "schema",
@@ -58,7 +58,7 @@ pub(super) fn read_plan(
 
     // Labels, limits and the names of tiers are read early, because later sections refer to them.
     let labels = fields
-        .get_since(problems, "labels", NEIGHBOURS)
+        .get_since(problems, "labels", LABELS)
         .map(|node| read_labels(node, problems))
         .unwrap_or_default();
     let declared_limits = match fields.require(problems, "limits") {
@@ -74,7 +74,7 @@ pub(super) fn read_plan(
 
     let prices = fields.get("prices").and_then(|node| read_prices(node, problems, currency_text, extension));
     let allowed_models = fields
-        .get_since(problems, "allowed_models", NEIGHBOURS)
+        .get_since(problems, "allowed_models", ALLOWED_MODELS)
         .map(|node| read_model_lists(node, problems, &labels, &declarations))
         .unwrap_or_default();
     let (tiers, weights) = read_tiers(&fields, problems, &declarations);
@@ -99,7 +99,7 @@ pub(super) fn read_plan(
         .get_since(problems, "statements_kept", STATEMENTS_KEPT)
         .and_then(|node| read_duration_ms(node, problems, STATEMENTS_KEPT_MS_MIN, DURATION_MS_MAX))
         .unwrap_or(STATEMENTS_KEPT_MS);
-    let ceilings = fields.get_since(problems, "ceilings", NEIGHBOURS);
+    let ceilings = fields.get_since(problems, "ceilings", TENANT_SHARES);
     let ceilings = ceilings.map(|node| read_ceilings(node, problems)).unwrap_or_default();
 
     // A limit with an error is `None`, and is left out.
@@ -232,7 +232,7 @@ fn read_tenants(
                 problems.note_name("tenant", &entry.key);
                 let inner = node.fields(problems, &["tier", "limits", "users", "labels"]);
                 let labels = inner
-                    .get_since(problems, "labels", NEIGHBOURS)
+                    .get_since(problems, "labels", LABELS)
                     .map(|node| read_tenant_labels(node, problems, declared_labels));
                 if let Some(labels) = labels.filter(|labels| !labels.is_empty()) {
                     tenants.labels.insert(tenant.clone(), labels);

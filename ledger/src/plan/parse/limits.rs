@@ -16,7 +16,7 @@ use crate::limits::{LIMITS_PER_PLAN_MAX, NOTIFY_THRESHOLDS_MAX};
 use crate::plan::{
     LabelSource, Ladder, Level, Limit, LimitExtension, Notify, Period, PlanExtension, Scope, Shape,
 };
-use crate::rules::{NEIGHBOURS, Need};
+use crate::rules::{ALERT_AMOUNTS, LABELS, Need};
 use crate::unit::Unit;
 
 const KEYS: [&str; 10] = [
@@ -164,10 +164,9 @@ fn check_scope_labels(
     labels: &[String],
 ) {
     for name in labels {
-        problems.needs.add(Need {
-            rules_version: NEIGHBOURS,
-            what: format!("the label {name} in {}", node.path).into(),
-        });
+        problems
+            .needs
+            .add(Need { rules_version: LABELS, what: format!("the label {name} in {}", node.path).into() });
         let is_tenant_label = declared.get(name).is_some_and(|label| label.source == LabelSource::Tenant);
         match (level, is_tenant_label) {
             (Level::Global, false) => {
@@ -204,7 +203,7 @@ fn read_ladder(fields: &Fields<'_>, problems: &mut Problems, shape: Option<&Shap
         node.complain(problems, "does not apply to a bucket, which has no total");
     }
     let inner = node.fields(problems, &["alert", "degrade", "notify"]);
-    let notify = inner.get_since(problems, "notify", NEIGHBOURS);
+    let notify = inner.get_since(problems, "notify", ALERT_AMOUNTS);
     let notify = notify.and_then(|node| read_notify(node, problems, shape)).unwrap_or_default();
     let mut percent =
         |key, default| inner.get(key).map_or(Some(default), |node| read_percent(node, problems, 1));

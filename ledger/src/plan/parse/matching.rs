@@ -7,7 +7,7 @@ use crate::labels::KEY;
 use crate::limits::{NAME_BYTES_MAX, PATTERNS_PER_MATCH_MAX};
 use crate::plan::extension::NO_ROUTE;
 use crate::plan::{Audience, Match};
-use crate::rules::{CAPACITY, NEIGHBOURS, Need};
+use crate::rules::{AUDIENCES, LABELS, Need, PROVIDER_QUOTAS};
 
 /// Reads `{route: …, model: …, region: …}`; each a pattern or a list of them.
 pub(super) fn read_match(node: &PlanNode<'_>, problems: &mut Problems) -> Match {
@@ -23,7 +23,7 @@ pub(super) fn read_limit_match(
     let fields = node.fields(problems, &["route", "model", "region", "tenant", "tier", "labels", "upstream"]);
     let audience = read_audience(&fields, problems, declared);
     let mut matches = read_parts(&fields, problems);
-    let Some(upstream) = fields.get_since(problems, "upstream", CAPACITY) else {
+    let Some(upstream) = fields.get_since(problems, "upstream", PROVIDER_QUOTAS) else {
         return (matches, audience, Vec::new());
     };
     for other in ["route", "region", "tenant", "tier", "labels"].into_iter().filter_map(|key| fields.get(key))
@@ -43,12 +43,12 @@ pub(super) fn read_audience(
 ) -> Audience {
     let mut part = |key| {
         fields
-            .get_since(problems, key, NEIGHBOURS)
+            .get_since(problems, key, AUDIENCES)
             .map(|node| read_patterns(node, problems))
             .unwrap_or_default()
     };
     let mut audience = Audience { tenant: part("tenant"), tier: part("tier"), ..Audience::default() };
-    if let Some(node) = fields.get_since(problems, "labels", NEIGHBOURS) {
+    if let Some(node) = fields.get_since(problems, "labels", LABELS) {
         for (entry, node) in node.entries(problems, "a mapping from labels to patterns") {
             if entry.key != KEY && !declared.contains_key(&entry.key) {
                 let hint = problems.hint(&entry.key, declared.keys().map(String::as_str).chain([KEY]));

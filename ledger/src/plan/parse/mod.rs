@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::ids::LimitId;
 use crate::labels::Labels;
 use crate::plan::{Limit, Override, ParsedPlan, Plan, PlanError, PlanExtension, TenantRecord};
-use crate::rules::CAPACITY;
+use crate::rules::WAITING;
 use crate::unit::Unit;
 
 mod capacity;
@@ -88,7 +88,7 @@ fn read_document(document: &str, zones: &ZoneData<'_>) -> Result<(Plan, PlanExte
 }
 
 fn may_have_extension(plan: &Plan) -> bool {
-    plan.needs.0.as_ref().is_some_and(|need| need.rules_version >= CAPACITY)
+    plan.needs.0.as_ref().is_some_and(|need| need.rules_version >= WAITING)
 }
 
 impl PlanExtension {

@@ -15,7 +15,7 @@ use crate::plan::price::{INPUT_MAX, scale_price};
 use crate::plan::{
     self, Conditions, PlanExtension, Price, PriceBook, PriceExtension, Rate, TOKENS_PER_PRICE, UnknownPrice,
 };
-use crate::rules::{MODEL_NAMES, NEIGHBOURS, ONE_BILL, PRICE_CLASSES};
+use crate::rules::{FINAL_PRICES, PRICE_CLASSES, PRICE_INPUT_MAX, PRICE_OUTPUT_MAX, PRICE_QUANTITIES};
 use crate::unit::Unit;
 
 /// The keys of a price: the classes of tokens, then the others.
@@ -96,10 +96,10 @@ pub(super) fn read_prices(
 
 /// Reads `final` and `output_max` of the price under this key of the book.
 fn read_extension(key: &str, fields: &Fields<'_>, problems: &mut Problems) -> PriceExtension {
-    let output_max = fields.get_since(problems, "output_max", MODEL_NAMES);
+    let output_max = fields.get_since(problems, "output_max", PRICE_OUTPUT_MAX);
     let output_max = output_max.and_then(|node| read_integer(node, problems, 1, u32::MAX.into()));
     let mut is_final = false;
-    if let Some(node) = fields.get_since(problems, "final", MODEL_NAMES) {
+    if let Some(node) = fields.get_since(problems, "final", FINAL_PRICES) {
         is_final = read_bool(node, problems).unwrap_or(false);
         // Otherwise a caller could choose any name that fits, and pay this price for every model behind it.
         if is_final && plan::is_pattern(key) {
@@ -123,10 +123,10 @@ fn read_price(fields: &Fields<'_>, problems: &mut Problems, currency: Option<&st
     }
     let mut price = read_table(fields, problems, currency, &Price::default());
     price.service_tiers = read_service_tiers(fields, problems);
-    if let Some(node) = fields.get_since(problems, "when", NEIGHBOURS) {
+    if let Some(node) = fields.get_since(problems, "when", PRICE_QUANTITIES) {
         read_when(node, problems, currency, &mut price);
     }
-    let input_max = fields.get_since(problems, "input_max", ONE_BILL);
+    let input_max = fields.get_since(problems, "input_max", PRICE_INPUT_MAX);
     // This is no price. It is stored among the quantities because `Price` cannot get a new field.
     if let Some(tokens) = input_max.and_then(|node| read_integer(node, problems, 1, u32::MAX.into())) {
         price.quantities.insert(INPUT_MAX.to_owned(), Rate { per_million: tokens, is_fixed: false });
@@ -153,7 +153,7 @@ fn read_quantities(
     let mut quantities = BTreeMap::new();
     // All prices are stored for a million pieces, so a price under `each` is multiplied.
     for (key, pieces) in [("per_million", 1), ("each", TOKENS_PER_PRICE)] {
-        let Some(whole) = fields.get_since(problems, key, NEIGHBOURS) else { continue };
+        let Some(whole) = fields.get_since(problems, key, PRICE_QUANTITIES) else { continue };
         for (entry, node) in whole.entries(problems, "a mapping from quantities to prices") {
             let price = read_amount(&node, problems, Unit::Micros, currency).unwrap_or(0);
             let name = entry.key.as_str();

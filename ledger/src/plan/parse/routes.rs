@@ -12,7 +12,7 @@ use crate::limits::{
     ROUTES_PER_PLAN_MAX, SHARD_SHARE_PERCENT, SHARD_TTL_MS, USAGE_DEADLINE_MS, USAGE_DEADLINE_MS_MAX,
 };
 use crate::plan::{Emergency, Match, Rollout, RolloutBy, Route};
-use crate::rules::{EMERGENCY_SHARDS, NEIGHBOURS};
+use crate::rules::{EMERGENCY_SHARDS, MIN_TOKENS, UNKNOWN_USAGE_ENDS};
 use crate::unit::{Amounts, Unit};
 
 const KEYS: [&str; 18] = [
@@ -121,7 +121,7 @@ fn read_route(node: &PlanNode<'_>, problems: &mut Problems, currency: Option<&st
         .and_then(|node| read_duration_ms(node, problems, 1, CORRECTION_WINDOW_MS_MAX))
         .unwrap_or(CORRECTION_WINDOW_MS);
     let settle_unknown_after_ms = fields
-        .get_since(problems, "settle_unknown_after", NEIGHBOURS)
+        .get_since(problems, "settle_unknown_after", UNKNOWN_USAGE_ENDS)
         .and_then(|node| read_duration_ms(node, problems, 1, DURATION_MS_MAX));
 
     // How requests are admitted, also when a budget is low or the ledger is unavailable.
@@ -130,7 +130,7 @@ fn read_route(node: &PlanNode<'_>, problems: &mut Problems, currency: Option<&st
     let rollout = fields.get("rollout").and_then(|node| read_rollout(node, problems)).unwrap_or_default();
     let degrade = fields.get("degrade").map(|node| read_degrade(node, problems)).unwrap_or_default();
     let min_tokens = fields
-        .get_since(problems, "min_tokens", NEIGHBOURS)
+        .get_since(problems, "min_tokens", MIN_TOKENS)
         .and_then(|node| read_integer(node, problems, 0, u64::from(u32::MAX)));
     let on_unavailable =
         fields.get("on_unavailable").and_then(|node| read_on_unavailable(node, problems)).unwrap_or_default();

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use super::reader::{PlanNode, Problems, shorten};
 use super::wording::list_unit_names;
 use crate::limits::DURATION_MS_MAX;
-use crate::rules::{Need, PLAIN_CHANGES, PRICE_CLASSES};
+use crate::rules::{CAPITALS, Need, PRICE_CLASSES};
 use crate::unit::{Amounts, Unit};
 
 /// Micros in one unit of a currency, and the digits that they need after the decimal point.
@@ -93,7 +93,7 @@ pub(super) fn read_bool(node: &PlanNode<'_>, problems: &mut Problems) -> Option<
         (word @ ("True" | "TRUE" | "False" | "FALSE"), false) => {
             problems
                 .needs
-                .add(Need { rules_version: PLAIN_CHANGES, what: format!("{word} with capitals").into() });
+                .add(Need { rules_version: CAPITALS, what: format!("{word} with capitals").into() });
             Some(word.starts_with('T'))
         }
         (other, _) => {

@@ -3,7 +3,7 @@
 use holdfast_ledger::Command;
 
 use holdfast_ledger::ids::CredentialId;
-use holdfast_ledger::rules::{ACCESS_ROLES, NEIGHBOURS, REGISTRY};
+use holdfast_ledger::rules::{ACCESS_ROLES, KEY_OPTIONS, REGISTRY};
 use holdfast_proto::convert::answers::encode_credential_set;
 use holdfast_proto::convert::credentials::decode_secret_hash;
 use holdfast_proto::convert::labels::encode_labels;
@@ -90,7 +90,7 @@ impl PlansService {
 
     /// Finds a credential by the hash of its secret, for a gateway that authenticates a caller.
     ///
-    /// The gateway sends the rules version that it supports. `REGISTRY`, `ACCESS_ROLES` and `NEIGHBOURS` are such
+    /// The gateway sends the rules version that it supports. `REGISTRY`, `ACCESS_ROLES` and `KEY_OPTIONS` are such
     /// versions. A key that the gateway is too old to understand is reported as not found.
     pub(super) async fn read_credential(
         &self,
@@ -135,7 +135,7 @@ impl PlansService {
         // key.
         let entry = entry.filter(|entry| {
             let has_options = entry.forward_only || entry.names_users || !entry.labels.is_empty();
-            !has_options || supports(NEIGHBOURS)
+            !has_options || supports(KEY_OPTIONS)
         });
         let credential = entry.ok_or_else(|| match self.cx.expired_at_ms(&hash) {
             // The reason must be `NotFound`, because older gateways refuse their caller for no other reason.

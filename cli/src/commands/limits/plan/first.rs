@@ -1,7 +1,7 @@
 //! The built-in plan with which `holdfast up` and `holdfast plan init` begin.
 
 use holdfast_client::{CallError, Client, v1};
-use holdfast_ledger::rules::{CAPACITY, MODEL_NAMES};
+use holdfast_ledger::rules::{PRICE_OUTPUT_MAX, WAITING};
 
 const PLAN: &str = include_str!("../../../../plans/up.yaml");
 
@@ -17,7 +17,7 @@ pub async fn publish(
     // command, so it cannot be asked in advance.
     if published.is_err()
         && let Ok(active) = client.rules_in_force().await
-        && active < MODEL_NAMES
+        && active < PRICE_OUTPUT_MAX
     {
         return client
             .publish_plan(&finish(&downgrade_plan(active)), expected_generation, false, actor)
@@ -31,7 +31,7 @@ fn downgrade_plan(rules_version: u32) -> String {
     let mut parts = PLAN.split(", output_max: ");
     let mut text = parts.next().unwrap_or_default().to_owned();
     text.extend(parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit())));
-    if rules_version < CAPACITY {
+    if rules_version < WAITING {
         text = text.replace("    wait_max: 30s\n", "");
     }
     text
@@ -45,15 +45,15 @@ mod tests {
     #[test]
     fn the_first_plan_has_the_same_prices_under_earlier_rules() {
         let plan = holdfast_ledger::Plan::parse(PLAN).unwrap();
-        let earlier = holdfast_ledger::Plan::parse(&downgrade_plan(CAPACITY)).unwrap();
+        let earlier = holdfast_ledger::Plan::parse(&downgrade_plan(WAITING)).unwrap();
         assert!(plan == earlier);
-        assert_eq!(plan.needs.0.unwrap().rules_version, MODEL_NAMES);
-        assert!(earlier.needs.0.unwrap().rules_version < MODEL_NAMES);
+        assert_eq!(plan.needs.0.unwrap().rules_version, PRICE_OUTPUT_MAX);
+        assert!(earlier.needs.0.unwrap().rules_version < PRICE_OUTPUT_MAX);
     }
 
     #[test]
     fn the_first_plan_fits_rules_that_have_no_waiting() {
-        let plan = holdfast_ledger::Plan::parse(&downgrade_plan(CAPACITY - 1)).unwrap();
-        assert!(plan.needs.0.unwrap().rules_version < CAPACITY);
+        let plan = holdfast_ledger::Plan::parse(&downgrade_plan(WAITING - 1)).unwrap();
+        assert!(plan.needs.0.unwrap().rules_version < WAITING);
     }
 }

@@ -15,7 +15,7 @@ use holdfast_gateway::review::{ReplacementWarnings, Review};
 pub use holdfast_gateway::review::{problems, with_lookalikes};
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::plan::{Plan, PlanError};
-use holdfast_ledger::rules::{NEIGHBOURS, RULES_VERSION_FIRST};
+use holdfast_ledger::rules::{MANY_LEGS, RULES_VERSION_FIRST};
 use holdfast_proto::json;
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
@@ -264,7 +264,7 @@ fn add_changes(
     )
 }
 
-/// Refuses a plan that puts more limits on a request than rules versions before `NEIGHBOURS` allow, while such a
+/// Refuses a plan that puts more limits on a request than rules versions before `MANY_LEGS` allow, while such a
 /// version is active. The ledger would publish the plan, and then refuse those requests.
 async fn check_rules_version(client: &Client, file: &Path, document: &str) -> Outcome {
     let problems = Review::of(document).map(|review| review.too_many_limits()).unwrap_or_default();
@@ -282,7 +282,7 @@ async fn check_rules_version(client: &Client, file: &Path, document: &str) -> Ou
         Err(error) if error.reason() == Some(ErrorReason::Unsupported) => RULES_VERSION_FIRST,
         Err(error) => return Err(calls::failure("plan apply", error)),
     };
-    if active_version >= NEIGHBOURS {
+    if active_version >= MANY_LEGS {
         return Ok(());
     }
     Err(Failure { kind: Kind::Refused, ..wrong_document(file, &problems) }.advise(format!(

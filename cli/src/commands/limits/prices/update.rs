@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_gateway::review::{ReplacementWarnings, Review};
-use holdfast_ledger::rules::{LISTED_NAMES, MODEL_NAMES};
+use holdfast_ledger::rules::{LISTED_NAMES, PRICE_OUTPUT_MAX};
 use holdfast_proto::v1::plan_ref::Plan as Ref;
 use holdfast_proto::{json, v1};
 use http_body_util::{BodyExt, Full, Limited};
@@ -53,7 +53,7 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
     let list = read_list(settings, &args.from).await?;
     let mut chosen = args.selection.choose((&args.from, &list), Some(&target), &PROVIDERS)?;
     let rules_version = client.rules_in_force().await.unwrap_or(0);
-    if rules_version < MODEL_NAMES {
+    if rules_version < PRICE_OUTPUT_MAX {
         for line in chosen.lines.values_mut() {
             line.output_max = None;
         }

@@ -1,7 +1,7 @@
 //! The policy says which route, limits and price apply to a request. A background task keeps it up to date; requests
 //! never wait for that task.
 //!
-//! Constants such as `CAPACITY` are the first rules version with a feature.
+//! Constants such as `RATE_TOKENS` are the first rules version with a feature.
 
 mod billing;
 mod counted_name;
@@ -23,7 +23,10 @@ use holdfast_proto::ledger::plan::{
     Rollout, Route, Rule, TenantRecord,
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
-use holdfast_proto::ledger::rules::{CAPACITY, MODEL_NAMES, RECORD_NEED, REGISTRY, UPSTREAM_ALERTS};
+use holdfast_proto::ledger::rules::{
+    FINAL_PRICES, KEYED_RETRIES, LOWERED_HOLDS, NEXT_ATTEMPTS, PROVIDER_QUOTAS, RATE_TOKENS, RECORD_NEED,
+    REGISTRY, UPSTREAM_ALERTS, WAIT_TIMES,
+};
 use holdfast_proto::ledger::shard::ShardSubject;
 use holdfast_proto::ledger::{SentLabels, Unit};
 use holdfast_proto::v1::QuotaLine;
@@ -154,27 +157,39 @@ impl Policy {
 
     /// Whether the ledger knows the option `full_rate` of a reserve.
     pub fn has_full_rate(&self) -> bool {
-        self.rules_version >= CAPACITY
+        self.rules_version >= PROVIDER_QUOTAS
     }
 
     /// Whether the ledger knows the option `next_attempt` of a reserve.
     pub fn has_next_attempt(&self) -> bool {
-        self.rules_version >= MODEL_NAMES
+        self.rules_version >= NEXT_ATTEMPTS
+    }
+
+    /// Whether the ledger knows the option `key_only` of a reserve.
+    #[doc(hidden)]
+    pub fn has_keyed_retries(&self) -> bool {
+        self.rules_version >= KEYED_RETRIES
+    }
+
+    /// Whether a price may be `final`.
+    #[doc(hidden)]
+    pub fn has_final_prices(&self) -> bool {
+        self.rules_version >= FINAL_PRICES
     }
 
     /// Whether the ledger can lower the hold of a running request.
     pub fn can_lower_holds(&self) -> bool {
-        self.rules_version >= MODEL_NAMES
+        self.rules_version >= LOWERED_HOLDS
     }
 
     /// Whether the ledger takes `rate_tokens`, and gives an attempt that holds slots a short usage deadline.
     pub fn has_rate_tokens(&self) -> bool {
-        self.rules_version >= MODEL_NAMES
+        self.rules_version >= RATE_TOKENS
     }
 
     /// Whether the details of a request may have `waited_ms`.
     pub fn has_waited_ms(&self) -> bool {
-        self.rules_version >= MODEL_NAMES
+        self.rules_version >= WAIT_TIMES
     }
 
     /// Whether gateways may report outages of upstreams.

@@ -13,7 +13,7 @@ use crate::exact::Exact;
 use crate::labels::LineageId;
 use crate::plan::{Period, Rule};
 use crate::record::{Account, Columns, Header, LimitKind, Lineage};
-use crate::rules::PLAIN_CHANGES;
+use crate::rules::FULL_BUCKETS;
 use crate::unit::{Unit, saturate};
 
 /// An instant at which a lineage may have got new terms.
@@ -150,7 +150,7 @@ impl Lineage {
         if runs_on {
             // A change is replayed under the rules version that was active when it was made.
             let keeps_full =
-                header.rules_version >= PLAIN_CHANGES && change.generation > header.earlier_generations;
+                header.rules_version >= FULL_BUCKETS && change.generation > header.earlier_generations;
             self.open_successor_account(terms.rule.clone(), change, keeps_full, sink);
             return Ok(());
         }

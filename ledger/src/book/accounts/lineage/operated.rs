@@ -12,7 +12,7 @@ use crate::event::EventKind;
 use crate::exact::{Exact, ExactSum};
 use crate::plan::Rule;
 use crate::record::{LimitKind, Lineage};
-use crate::rules::ONE_BILL;
+use crate::rules::BOOST_GRANTS;
 use crate::unit::saturate;
 
 /// A bucket's figures, boosts included.
@@ -78,9 +78,9 @@ impl Lineage {
 
     /// After boosts of a budget have ended, turns their used or held part into a grant. Otherwise the next grant would
     /// first have to cover that usage again. `boost_before`: the sum of all boosts before these ended. This applies
-    /// since the rules version `ONE_BILL`.
+    /// since the rules version `BOOST_GRANTS`.
     pub(crate) fn keep_used_boost(&mut self, boost_before: u128, rules_version: u32) {
-        if let (LimitKind::Total, Some(room), ONE_BILL..) =
+        if let (LimitKind::Total, Some(room), BOOST_GRANTS..) =
             (self.kind, self.expected_available_signed(), rules_version)
         {
             // A negative `room` is usage beyond the new allowance. At most the amount of the ended boosts is granted.

@@ -9,12 +9,12 @@ use crate::book::Book;
 use crate::exact::Exact;
 use crate::limits::{CARRY_PLANS_KEPT_MAX, PLANS_KEPT_MAX};
 use crate::plan::{Limit, Plan, Shape};
-use crate::rules::NEIGHBOURS;
+use crate::rules::FORMATIVE_PLANS;
 
 impl Book {
-    /// Whether the plan at this index of the kept plans is formative. None is before the rules version `NEIGHBOURS`.
+    /// Whether the plan at this index of the kept plans is formative. None is before the rules version `FORMATIVE_PLANS`.
     pub(crate) fn is_plan_formative(&self, index: usize) -> bool {
-        self.header.rules_version >= NEIGHBOURS
+        self.header.rules_version >= FORMATIVE_PLANS
             && self.derived.formative_plans.contains(&self.generations.plans[index].published.generation)
     }
 

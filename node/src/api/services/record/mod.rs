@@ -16,7 +16,7 @@ mod turns;
 use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
-use holdfast_ledger::rules::{MODEL_NAMES, ONE_BILL, TRAILS};
+use holdfast_ledger::rules::{FREE_ATTEMPTS, TRAILS, WAIT_TIMES};
 use holdfast_ledger::usage::AddRuns;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::{ErrorReason, Failure, v1};
@@ -169,7 +169,7 @@ impl RecordService {
 }
 
 /// Clears those details of a run that the active rules version does not have. A *run* is a request that a gateway has
-/// served on emergency capacity. `MODEL_NAMES`, `TRAILS` and `ONE_BILL` are rules versions.
+/// served on emergency capacity.
 ///
 /// Other commands carry their details as opaque bytes, but each member decodes and encodes the details of a run. An
 /// older member would drop a new field, and would store a different row than the others.
@@ -200,7 +200,7 @@ fn clear_unsupported_details(details: &mut v1::UsageDetails, rules_version: u32)
     for v1::UsageItem { name: _, quantity: _, price: _ } in tokens.iter().chain(&*fees) {}
     for v1::UsageFactor { name: _, percent: _ } in &*factors {}
     for v1::UsageAttempt { upstream: _, model: _, outcome: _, status: _, duration_ms: _ } in &*attempts {}
-    if rules_version < MODEL_NAMES {
+    if rules_version < WAIT_TIMES {
         *waited_ms = 0;
     }
     if rules_version < TRAILS {
@@ -208,7 +208,7 @@ fn clear_unsupported_details(details: &mut v1::UsageDetails, rules_version: u32)
         attempts.clear();
         marks.clear();
     }
-    if rules_version < ONE_BILL {
+    if rules_version < FREE_ATTEMPTS {
         *free_attempts = 0;
     }
 }
