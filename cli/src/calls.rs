@@ -3,33 +3,23 @@
 use std::time::Duration;
 
 use holdfast_client::{CallError, Certificates, Client, ClientBuilder, ErrorReason, Failure as Answered};
+use holdfast_config::{Suspects, cut_secrets};
 use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::plan::Plan;
+use holdfast_proto::failure::FailureCause;
 use holdfast_tls::NO_TLS;
 
-use crate::failure::{Failure, Kind, Outcome};
+use crate::failure::{Diagnosis, Failure, Kind, Outcome};
 use crate::settings::{Settings, Token};
 use crate::show::format_duration;
 
 /// Longest deadline for a call on one given member, so that a dead member does not delay the others.
 const MEMBER_DEADLINE_MAX: Duration = Duration::from_secs(2);
 
-/// Message of a node without a plan. NOT_FOUND alone does not say what is missing.
-const NO_PLAN_IN_FORCE: &str = "there is no active plan";
-
-/// Start of the message about a plan that `--force` would publish. A DESTRUCTIVE error has no structured field that
-/// says this.
-const FORCEABLE: &str = "it has to be forced";
-
 const NO_LEADER_ADVICE: &str = "Nothing was changed. No member leads at the moment: more than half of them must run (`holdfast status`).";
 
 const NO_ANSWER_ADVICE: &str = "Nothing was changed. More than half of the members must run (`holdfast status`), and \
                                 --endpoints must have client addresses of members. If both hold, allow more time with --deadline.";
-
-/// Whether the advice only guesses that members are down. A roll call can tell.
-pub fn suspects_missing_members(failure: &Failure) -> bool {
-    matches!(failure.advice.as_deref(), Some(NO_LEADER_ADVICE | NO_ANSWER_ADVICE))
-}
 
 /// A client of the cluster that the settings name. It connects at the first call.
 pub fn client(settings: &Settings) -> Outcome<Client> {
@@ -74,6 +64,7 @@ where
 /// Turns a call's error into a failure with its exit code. `what` names the command and its subject.
 pub fn failure(what: &str, error: CallError) -> Failure {
     let failure = convert_error(what, error);
+    // This is no message of a node. A port with TLS sends these bytes to a plain client, and HTTP/2 passes them on only as text.
     if failure.problem.contains(NO_TLS) {
         failure.advise("The members need TLS. Pass --cacert FILE or set HOLDFAST_CACERT.")
     } else {
@@ -110,10 +101,22 @@ fn convert_error_answer(what: &str, kind: Kind, answered: &Answered) -> Failure 
     let mut failure = Failure::new(kind, format!("{what}: {} ({})", answered.message, answered.reason));
     failure.reason = Some(answered.reason);
     failure.retry_after_ms = answered.facts.retry_after_ms;
-    match advice(kind, answered) {
-        Some(advice) => failure.advise(advice),
-        None => failure,
+    failure.subject = Some(cut_secrets(what, Suspects::Keys).into_owned());
+    match advise(kind, answered) {
+        Advice::None => failure,
+        Advice::Known(advice) => failure.advise(advice),
+        Advice::MembersSuspected(advice) => {
+            Failure { diagnosis: Diagnosis::MembersSuspected, ..failure.advise(advice) }
+        }
     }
+}
+
+/// What the user can do.
+enum Advice {
+    None,
+    Known(String),
+    /// It only guesses that members are down.
+    MembersSuspected(&'static str),
 }
 
 /// A decision of the ledger counts as a refusal, unless it says that something does not exist, does not match or is not
@@ -133,12 +136,14 @@ fn kind_of_invalid(reason: ErrorReason) -> Kind {
     }
 }
 
-fn advice(kind: Kind, answered: &Answered) -> Option<String> {
+fn advise(kind: Kind, answered: &Answered) -> Advice {
     if answered.reason == ErrorReason::RejectedHeld {
-        return Some("Other reservations hold this capacity. Try again when they have ended.".to_owned());
+        return Advice::Known(
+            "Other reservations hold this capacity. Try again when they have ended.".to_owned(),
+        );
     }
     if let Some(ms) = answered.facts.retry_after_ms {
-        return Some(format!("Try again in {}.", format_duration(ms)));
+        return Advice::Known(format!("Try again in {}.", format_duration(ms)));
     }
     let advice = match (kind, answered.reason) {
         _ if lacks_plan(answered) => "Publish a plan with `holdfast plan apply FILE`.",
@@ -160,8 +165,10 @@ fn advice(kind: Kind, answered: &Answered) -> Option<String> {
         (Kind::Unavailable, ErrorReason::NotLeader) => {
             "Nothing was changed. The leader has just changed, or this machine cannot reach it: try again, or see `holdfast status`."
         }
-        (Kind::Unavailable, ErrorReason::NoLeader | ErrorReason::NoQuorum) => NO_LEADER_ADVICE,
-        (Kind::Unavailable, _) => NO_ANSWER_ADVICE,
+        (Kind::Unavailable, ErrorReason::NoLeader | ErrorReason::NoQuorum) => {
+            return Advice::MembersSuspected(NO_LEADER_ADVICE);
+        }
+        (Kind::Unavailable, _) => return Advice::MembersSuspected(NO_ANSWER_ADVICE),
         (_, ErrorReason::RejectedNeverFits) => "Waiting does not help: ask for less.",
         (_, ErrorReason::RejectedFrozen) => {
             "Waiting does not help: an operator must lift the freeze with `holdfast route unfreeze`."
@@ -175,23 +182,23 @@ fn advice(kind: Kind, answered: &Answered) -> Option<String> {
         (_, ErrorReason::GenerationMismatch) => {
             "Check what is active (`holdfast plan diff`), then repeat the command."
         }
-        (_, ErrorReason::Destructive) if answered.message.starts_with(FORCEABLE) => {
+        (_, ErrorReason::Destructive) if answered.cause() == Some(FailureCause::NeedsForce) => {
             "Nothing was changed. `holdfast plan diff` shows the affected limits; --force publishes the plan anyway."
         }
         (_, ErrorReason::Destructive) => "Nothing was changed. Give the limit a new id.",
         (_, ErrorReason::Conflict) => {
             "Nothing was changed. `holdfast get` shows the reservation with this id. Use a new id for a new request."
         }
-        _ => return None,
+        _ => return Advice::None,
     };
-    Some(advice.to_owned())
+    Advice::Known(advice.to_owned())
 }
 
 /// Whether the cluster refused because no plan was ever published.
 fn lacks_plan(answered: &Answered) -> bool {
     // The ledger reports a violation of the field `plan` only if there is no plan.
     answered.facts.violations.iter().any(|violation| violation.field == "plan")
-        || answered.reason == ErrorReason::NotFound && answered.message == NO_PLAN_IN_FORCE
+        || answered.cause() == Some(FailureCause::NoPlan)
 }
 
 /// The ledger's time after this duration, ms. The clock of this machine may be wrong.

@@ -54,6 +54,16 @@ impl Kind {
     }
 }
 
+/// What a roll call of the members can add to a failure, or has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Diagnosis {
+    None,
+    /// The advice only guesses that members are down.
+    MembersSuspected,
+    /// A node has answered, but belongs to no cluster.
+    NoCluster,
+}
+
 /// A failure: what happened, to what, and what to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
@@ -67,6 +77,9 @@ pub struct Failure {
     pub reason: Option<ErrorReason>,
     /// How long to wait before the same command can succeed, if known.
     pub retry_after_ms: Option<u64>,
+    /// The command and what it is about, if `problem` begins with them.
+    pub subject: Option<String>,
+    pub diagnosis: Diagnosis,
 }
 
 impl Failure {
@@ -84,13 +97,22 @@ impl Failure {
     pub fn new(kind: Kind, problem: impl Into<String>) -> Self {
         // The problem may quote a file, and becomes the last line of a log.
         let problem = cut_secrets(&problem.into(), Suspects::Keys).into_owned();
-        Failure { kind, problem, advice: None, reason: None, retry_after_ms: None }
+        Failure {
+            kind,
+            problem,
+            advice: None,
+            reason: None,
+            retry_after_ms: None,
+            subject: None,
+            diagnosis: Diagnosis::None,
+        }
     }
 
-    /// Adds what to do next.
+    /// Says what to do next. This replaces an earlier advice, and its diagnosis.
     #[must_use]
     pub fn advise(mut self, advice: impl Into<String>) -> Self {
         self.advice = Some(advice.into());
+        self.diagnosis = Diagnosis::None;
         self
     }
 

@@ -9,7 +9,7 @@ use holdfast_proto::v1;
 use tokio::task::JoinSet;
 
 use crate::calls;
-use crate::failure::{Failure, Kind, Outcome};
+use crate::failure::{Diagnosis, Failure, Kind, Outcome};
 use crate::settings::Settings;
 
 const NO_CLUSTER: &str = "the node that answered belongs to no cluster yet";
@@ -130,15 +130,16 @@ async fn members(client: &Client, deadline: Duration) -> Outcome<v1::ListMembers
 fn describe_missing_cluster(mut silent: Vec<String>) -> Failure {
     const FOUND: &str =
         "To found the cluster, start all members of its configuration with `holdfast serve --bootstrap`.";
-    let failure = Failure::new(Kind::Unavailable, NO_CLUSTER);
-    if silent.is_empty() {
-        return failure.advise(FOUND);
-    }
     silent.sort();
-    failure.advise(format!(
-        "No list of members came from {}. If the cluster runs there, check that this machine can resolve and reach it. {FOUND}",
-        silent.join(", ")
-    ))
+    let advice = if silent.is_empty() {
+        FOUND.to_owned()
+    } else {
+        format!(
+            "No list of members came from {}. If the cluster runs there, check that this machine can resolve and reach it. {FOUND}",
+            silent.join(", ")
+        )
+    };
+    Failure { diagnosis: Diagnosis::NoCluster, ..Failure::new(Kind::Unavailable, NO_CLUSTER).advise(advice) }
 }
 
 async fn request_status(client: &Client, member: &v1::Member, deadline: Duration) -> Outcome<StatusAnswer> {
@@ -193,7 +194,10 @@ fn read_answer(answer: v1::StatusResponse, member: &v1::Member) -> Option<Status
 pub async fn explain(settings: &Settings, failure: Failure) -> Failure {
     let call = match RollCall::take(settings).await {
         Ok(call) => call,
-        Err(cause) if cause.problem == NO_CLUSTER && calls::suspects_missing_members(&failure) => {
+        Err(cause)
+            if cause.diagnosis == Diagnosis::NoCluster
+                && failure.diagnosis == Diagnosis::MembersSuspected =>
+        {
             return failure
                 .advise(format!("Nothing was changed: {NO_CLUSTER}. {}", cause.advice.unwrap_or_default()));
         }
@@ -210,7 +214,7 @@ pub async fn explain(settings: &Settings, failure: Failure) -> Failure {
 }
 
 fn explain_with_quorum(failure: Failure, leader: Option<u64>) -> Failure {
-    if !calls::suspects_missing_members(&failure) {
+    if failure.diagnosis != Diagnosis::MembersSuspected {
         return failure;
     }
     let state = match leader {
@@ -228,8 +232,7 @@ fn explain_with_attendance(failure: Failure, attendance: &Attendance) -> Failure
         let advice = format!("There is {attendance}. {}", failure.advice.as_deref().unwrap_or_default());
         return failure.advise(advice);
     }
-    // The command and its subject.
-    let what = failure.problem.split_once(": ").map(|(what, _)| format!("{what}: ")).unwrap_or_default();
+    let what = failure.subject.map(|what| format!("{what}: ")).unwrap_or_default();
     let problem = format!("{what}{attendance} ({})", ErrorReason::NoQuorum);
     let mut failure =
         Failure::new(Kind::Unavailable, problem).advise(format!("Nothing was changed. {START}"));
@@ -261,7 +264,8 @@ mod tests {
     fn a_missing_quorum_is_the_reason_and_the_address_is_not() {
         let silent = vec![(2, "b:1".to_owned()), (3, "c:1".to_owned())];
         let attendance = Attendance { voters: 3, silent };
-        let lost = Failure::new(Kind::Unavailable, "quota of acme: cannot connect to b:1 (UNREACHABLE)");
+        let unreachable = holdfast_client::Failure::new(ErrorReason::Unreachable, "cannot connect to b:1");
+        let lost = calls::failure("quota of acme", holdfast_client::CallError::Unavailable(unreachable));
         let said = explain_with_attendance(lost, &attendance).to_string();
         let expected = "holdfast: quota of acme: no quorum: 1 of 3 members answers; no answer from node 2 at b:1, node 3 at c:1 \
                         (NO_QUORUM)\n";

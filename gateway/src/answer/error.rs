@@ -207,9 +207,14 @@ impl ErrorAnswer {
     }
 
     fn overloaded(code: &'static str, who: &str, failure: &Failure) -> Self {
-        let why = failure.message.trim_end_matches("; try again later");
-        let detail = format!("{who} is busy: {why}; try again later");
         let ceiling = failure.facts.metadata.get("ceiling").map(|name| ("ceiling", name.as_str()));
+        let why = match ceiling {
+            Some((_, name)) if failure.is_over_share() => {
+                &format!("this tenant has used its share of {name}")
+            }
+            _ => &failure.message,
+        };
+        let detail = format!("{who} is busy: {why}; try again later");
         let members =
             [("reason", ErrorReason::Overloaded.as_str()), ("effect", "none")].into_iter().chain(ceiling);
         ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, code, detail)

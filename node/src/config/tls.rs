@@ -9,14 +9,16 @@ impl NodeConfig {
     /// Why a node could not start with the files of `tls`.
     #[doc(hidden)]
     pub fn find_certificate_problem(&self) -> Option<ConfigProblem> {
-        read_certificates(self)
-            .err()
-            .map(|why| ConfigProblem::new("tls", why.trim_start_matches("tls: ").to_owned()))
+        open_certificates(self).err().map(|why| ConfigProblem::new("tls", why))
     }
 }
 
 /// Reads the certificates. `None` if none are configured.
 pub(crate) fn read_certificates(config: &NodeConfig) -> Result<Option<Certificates>, String> {
+    open_certificates(config).map_err(|why| format!("tls: {why}"))
+}
+
+fn open_certificates(config: &NodeConfig) -> Result<Option<Certificates>, String> {
     if config.tls.is_empty() {
         return Ok(None);
     }
@@ -25,9 +27,9 @@ pub(crate) fn read_certificates(config: &NodeConfig) -> Result<Option<Certificat
         let holder = Certificates::open(&config.tls, None).ok().and_then(|found| found.holder());
         match holder.filter(|holder| holder.cluster != config.certified_cluster()) {
             Some(Peer { cluster, .. }) => format!(
-                "tls: {error}. If this cluster is restored from a backup of that one, set cluster_in_certificates = {cluster:?}"
+                "{error}. If this cluster is restored from a backup of that one, set cluster_in_certificates = {cluster:?}"
             ),
-            None => format!("tls: {error}"),
+            None => error.to_string(),
         }
     })
 }

@@ -1,6 +1,7 @@
 //! A failed call with its reason and facts. They are the same in a gRPC status ([`Failure::to_status`]) and in a stream
 //! ([`v1::Failure`]).
 
+mod cause;
 mod line;
 mod message;
 mod refusal;
@@ -17,6 +18,8 @@ use crate::limits::MESSAGE_TEXT_BYTES_MAX;
 use crate::reasons::ErrorReason;
 use crate::v1;
 
+#[doc(hidden)]
+pub use cause::FailureCause;
 pub(crate) use refusal::describe_spent_limit;
 
 /// Why a call failed. The facts are boxed, so that a failure is cheap to move.

@@ -225,13 +225,11 @@ fn build_destructive_plan_failure(losses: &[LimitLoss]) -> Failure {
     let to_field_error =
         |loss: &LimitLoss| FieldError::new(format!("limits.{}", loss.limit), loss.to_string());
     let with_losses = Failure::invalid(losses.iter().map(to_field_error).collect());
-    let force_hint = if losses.iter().all(|loss| loss.change.is_forceable()) {
-        "it has to be forced"
-    } else {
-        "it cannot be forced"
-    };
+    let is_forceable = losses.iter().all(|loss| loss.change.is_forceable());
+    let force_hint = if is_forceable { "it has to be forced" } else { "it cannot be forced" };
     let message = format!("{force_hint}; {}", with_losses.message);
-    Failure { reason: ErrorReason::Destructive, message, facts: with_losses.facts }
+    let failure = Failure { reason: ErrorReason::Destructive, message, facts: with_losses.facts };
+    if is_forceable { failure.with_cause(super::FailureCause::NeedsForce) } else { failure }
 }
 
 impl From<&Rejection> for Failure {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use holdfast_client::{CallError, Client};
+use holdfast_proto::failure::FailureCause;
 use holdfast_proto::v1;
 use serde_json::json;
 
@@ -18,9 +19,6 @@ const POLL: Duration = Duration::from_millis(200);
 
 /// Shortest time between two lines about the progress.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
-
-/// Part of the leader's message about a new node that it cannot reach. The error has no structured field that says this.
-const NEW_NODE_UNREACHABLE: &str = "no node listens for peers";
 
 const LEAVING: &str = "the old member leaves as soon as the others are a quorum without it";
 
@@ -179,7 +177,7 @@ where
         let answer = call().await;
         let why = match &answer {
             Err(CallError::Unavailable(failure)) if !failure.is_of_tls() => &failure.message,
-            Err(CallError::Invalid(failure)) if failure.message.contains(NEW_NODE_UNREACHABLE) => {
+            Err(CallError::Invalid(failure)) if failure.cause() == Some(FailureCause::PeerUnreachable) => {
                 &failure.message
             }
             // Adding the same member again changes nothing.

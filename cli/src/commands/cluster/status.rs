@@ -161,9 +161,11 @@ pub(super) fn list_slow_link_notes(call: &RollCall) -> Vec<String> {
         call.present().map(|(_, present)| &present.status).filter(|status| !status.slow_links.is_empty());
     let slowest = slow.max_by_key(|status| status.links.iter().map(|link| link.round_trip_ms).max());
     let Some(slowest) = slowest else { return Vec::new() };
-    let mut notes = group_member_messages(call, |status| &status.slow_links);
-    notes.retain(|note| slowest.slow_links.iter().any(|message| note.contains(message)));
-    notes
+    let said = collect_member_messages(call, |status| &status.slow_links);
+    said.into_iter()
+        .filter(|(sentence, _)| slowest.slow_links.contains(sentence))
+        .map(format_member_message)
+        .collect()
 }
 
 /// Notes on what is accessible to anybody who can reach the members' ports.
@@ -176,6 +178,14 @@ pub(super) fn group_member_messages(
     call: &RollCall,
     messages_of: fn(&v1::MemberStatus) -> &Vec<String>,
 ) -> Vec<String> {
+    collect_member_messages(call, messages_of).into_iter().map(format_member_message).collect()
+}
+
+/// Each message, with the ids of the members that report it.
+fn collect_member_messages(
+    call: &RollCall,
+    messages_of: fn(&v1::MemberStatus) -> &Vec<String>,
+) -> Vec<(&String, Vec<String>)> {
     let mut said: Vec<(&String, Vec<String>)> = Vec::new();
     for (member, present) in call.present() {
         for sentence in messages_of(&present.status) {
@@ -185,11 +195,12 @@ pub(super) fn group_member_messages(
             }
         }
     }
-    let line = |(sentence, nodes): (&String, Vec<String>)| {
-        let word = if nodes.len() == 1 { "Node" } else { "Nodes" };
-        format!("{word} {}: {sentence}.", nodes.join(", "))
-    };
-    said.into_iter().map(line).collect()
+    said
+}
+
+fn format_member_message((sentence, nodes): (&String, Vec<String>)) -> String {
+    let word = if nodes.len() == 1 { "Node" } else { "Nodes" };
+    format!("{word} {}: {sentence}.", nodes.join(", "))
 }
 
 /// Explains why no leader can be used. `None`: there is a leader, and a quorum answers.

@@ -6,6 +6,7 @@
 use axum::http::StatusCode;
 use holdfast_client::{CallError, ErrorReason, Key, KeyError, Labels, v1};
 use holdfast_oidc::key_prefix;
+use holdfast_proto::access::Rights;
 use holdfast_proto::access::Role;
 use holdfast_proto::documents;
 use holdfast_proto::json::{self, Changed, Instant};
@@ -202,7 +203,7 @@ pub(super) async fn rotate(call: &Call, body: Rotation) -> Answer<StoredKey> {
         labels: match body.labels {
             Some(_) => fields::labels(&body.labels)?,
             // A member's own key gets the labels that the member's token has now.
-            None if call.visitor.role_name() == "member" => {
+            None if matches!(call.visitor.rights(), Rights { role: None, is_lead: false, .. }) => {
                 own_labels(call, &key.holder).unwrap_or(key.options.labels)
             }
             None => key.options.labels,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use holdfast_proto::failure::FailureCause;
 use holdfast_proto::v1::members_client::MembersClient;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use holdfast_tls::Certificates;
@@ -242,7 +243,8 @@ impl MembersService {
         let MemberChange { member, changed, done, lag, rows_missing, waits_for_rows } =
             change.map_err(|error| match error {
                 MembershipError::NotLeader(leader) => Failure::not_leader(leader.map(failures::leader_hint)),
-                MembershipError::Unreachable(why) => FieldError::new("peer_address", why).into(),
+                MembershipError::Unreachable(why) => Failure::from(FieldError::new("peer_address", why))
+                    .with_cause(FailureCause::PeerUnreachable),
                 MembershipError::WrongIdentity(why) => Failure::new(ErrorReason::WrongIdentity, why),
                 MembershipError::NotFound(why) => Failure::new(ErrorReason::NotFound, why),
                 MembershipError::Refused(why) => Failure::new(ErrorReason::WrongState, why),

@@ -10,6 +10,7 @@ use holdfast_ledger::{Book, Command};
 use holdfast_proto::convert::answers::encode_published;
 use holdfast_proto::convert::plans::{decode_document_with, decode_publish_request};
 use holdfast_proto::convert::shadow::encode_rollout;
+use holdfast_proto::failure::FailureCause;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
@@ -355,7 +356,7 @@ impl PlansService {
                 past => plan_at(book, past),
             };
             let missing = || match generation {
-                0 => failures::not_found("active plan"),
+                0 => failures::not_found("active plan").with_cause(FailureCause::NoPlan),
                 _ => failures::not_found(format!("plan of generation {generation}")),
             };
             (book.revision(), found.ok_or_else(missing))

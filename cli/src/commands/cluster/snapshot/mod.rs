@@ -226,11 +226,11 @@ async fn receive(
     bar: &ProgressBar,
 ) -> Outcome<v1::BackupProgress> {
     let failed = |error| {
-        let mut failure = calls::failure("snapshot save", error);
-        if let (Kind::Unavailable, Some(advice)) = (failure.kind, &mut failure.advice) {
-            advice.push_str(" If the quorum is lost for good, stop a member and use --data-dir.");
-        }
-        failure
+        let failure = calls::failure("snapshot save", error);
+        let Some(advice) = failure.advice.clone().filter(|_| failure.kind == Kind::Unavailable) else {
+            return failure;
+        };
+        failure.advise(format!("{advice} If the quorum is lost for good, stop a member and use --data-dir."))
     };
     let backup = if with_usage { client.backup_with_usage().await } else { client.backup().await };
     let mut backup = backup.map_err(failed)?;
