@@ -204,6 +204,12 @@ fn the_ladder_is_climbed_to_its_end() {
         };
         let admitted = reserve(&dev, &["demo", "--amount", "tokens=100"]).document();
         assert_eq!(admitted["tier"], tier, "request {number}");
+        // The last one stays held.
+        if number < 10 {
+            let id = admitted["id"].as_str().unwrap();
+            dev.ask(&["start", id, "--operation", id]).document();
+            dev.ask(&["settle", id, "--operation", id, "--actual", "tokens=100"]).document();
+        }
     }
     let answer = reserve(&dev, &["demo", "--amount", "tokens=1"]);
     assert_eq!((answer.code, answer.stdout.as_str()), (3, ""));

@@ -34,6 +34,7 @@
 //! | 15 | a limit, route or freeze matches the other names of a model too; a gateway's retry is known by its key alone;
 //! |   | the hold of a started reservation can be lowered; the plan keys `final` and `output_max`;
 //! |   | rates hold and book `rate_tokens`, may have `counts`, and their debt makes no event; a short deadline for attempts with slots |
+//! | 16 | the tier of a budget of tokens or money counts what is spent, and not what other requests hold |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -50,7 +51,7 @@ use crate::webhook::Webhook;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = 15;
+pub const RULES_VERSION_MAX: u32 = 16;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -266,6 +267,9 @@ pub const FINAL_PRICES: u32 = 15;
 /// The column `waited_ms`.
 #[doc(hidden)]
 pub const WAIT_TIMES: u32 = 15;
+
+/// The tier of a budget counts what its alerts count, and the least that the request needs.
+pub(crate) const SPENT_TIERS: u32 = 16;
 
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: USAGE_RECORD, what: Cow::Borrowed("the usage record") };

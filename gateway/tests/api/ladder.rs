@@ -49,6 +49,8 @@ async fn a_reserve_has_the_headers_and_the_degrading_of_the_gateway() {
     let told = ["x-quota-used", "x-quota-limit", "x-quota-tier"].map(|name| first["headers"][name].as_str());
     assert_eq!(told, ["500", "1000", "NORMAL"].map(Some), "{first}");
     assert_eq!(first.get("degrade"), None);
+    let path = format!("/v1/reservations/{}/settle", first["id"].as_str().unwrap());
+    assert_eq!(ask(&gateway, "acme/ada", "POST", &path, json!({"used": {"tokens": 500}})).await.status, 200);
     let last = asked("acme/bob", 460).await;
     assert_eq!(last["headers"]["x-quota-tier"], "DEGRADED_HEAVY");
     let without = ["tools", "tool_choice", "parallel_tool_calls"];

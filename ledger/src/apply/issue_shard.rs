@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::answer::{Answer, Reason, Refusal, Rejection, Tier};
 use crate::apply::invalid;
 use crate::apply::request_checks::no_plan_refusal;
-use crate::book::{Book, NewLineages, Path, tier_after_using};
+use crate::book::{Book, LineageRequest, NewLineages, Path, compute_tier};
 use crate::command::Request;
 use crate::event::EventKind;
 use crate::exact::Exact;
@@ -380,7 +380,11 @@ impl Book {
         let generation = self.header.generation;
         let fence = self.fence();
         let lineages = || legs.iter().map(|leg| self.lineages.get(leg.lineage));
-        let tier = lineages().map(|lineage| tier_after_using(lineage, 0)).max().unwrap_or_default();
+        let tiers = legs.iter().zip(lineages()).map(|(leg, lineage)| {
+            let held_before = self.held_on_earlier_accounts(leg.lineage, lineage);
+            compute_tier(&LineageRequest::new(lineage, None, held_before), self.header.rules_version)
+        });
+        let tier = tiers.max().unwrap_or_default();
         let epoch_start_ms = lineages().filter_map(|lineage| lineage.current.epoch_start_ms).max();
         self.change_shard(row_index, |ShardRow { shard: row, slot_return, .. }| {
             for (unit, amount) in more.iter() {

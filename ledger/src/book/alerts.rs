@@ -114,11 +114,11 @@ impl Book {
             // A lowered limit may have reached a threshold. Its event must come first, since it arms the event of a refusal.
             self.announce_crossings(row_index, false);
             let lineage = self.lineages.get(row_index);
-            let request = LineageRequest {
+            let request = LineageRequest::new(
                 lineage,
-                amount: least.get(unit),
-                held_before: self.held_on_earlier_accounts(row_index, lineage),
-            };
+                least.get(unit),
+                self.held_on_earlier_accounts(row_index, lineage),
+            );
             match self.find_refusal_alert(&request, path, now_ms).zip(ratio(lineage, 0)) {
                 Some((RefusalAlert::HeldFull, _)) => {
                     self.lineages.get_mut(row_index).held_full_since_ms = now_ms

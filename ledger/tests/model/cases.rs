@@ -260,7 +260,7 @@ fn a_request_without_the_indebted_unit_waits_for_the_debt_only() {
     assert_eq!((waits, reasons(&outcome).last()), (Some(2_000), Some(&None)));
 }
 
-/// The tier of a request for 6 after a limit changed from `before` to 40 per epoch. 22 that were overrun in the epoch before
+/// The tier of a request for 10 after a limit changed from `before` to 40 per epoch. 22 that were overrun in the epoch before
 /// were repaid in this one, and 7 are held.
 fn tier_after_a_change_to_40(before: &str) -> holdfast_ledger::answer::Tier {
     let limit = |amount| {
@@ -275,7 +275,7 @@ fn tier_after_a_change_to_40(before: &str) -> holdfast_ledger::answer::Tier {
     writer.reserve(1, tokens(7));
     writer.settle(made_at_ms, 0, tokens(27));
     writer.act(Act::Publish { variant: 1, expected: None, force: false });
-    writer.reserve(2, tokens(6));
+    writer.reserve(2, tokens(10));
     let outcome = writer.run();
     let Some(Answer::Reservation(receipt)) = outcome.answers.last() else {
         panic!("{:?}", outcome.answers.last())
@@ -285,13 +285,13 @@ fn tier_after_a_change_to_40(before: &str) -> holdfast_ledger::answer::Tier {
 
 #[test]
 fn a_raise_that_repays_an_earlier_debt_counts_for_the_ladder() {
-    // 17 are repaid at once, 5 by the raise: (13 used + 22 repaid) / 40.
+    // 17 are repaid at once, 5 by the raise: (10 asked for + 22 repaid) / 40.
     assert_eq!(tier_after_a_change_to_40("24"), holdfast_ledger::answer::Tier::DegradedLight);
 }
 
 #[test]
 fn an_overrun_repaid_under_an_unlimited_rule_counts_for_the_ladder_later() {
-    // (13 used + 22 repaid) / 40
+    // (10 asked for + 22 repaid) / 40
     assert_eq!(tier_after_a_change_to_40("unlimited"), holdfast_ledger::answer::Tier::DegradedLight);
 }
 

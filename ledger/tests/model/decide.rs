@@ -74,12 +74,14 @@ pub fn hit(balance: &Balance, amount: u64) -> Option<Reason> {
     }
 }
 
-/// The tier by a limit's ladder, with the request counted.
-pub fn tier_of(limit: &Limit, balance: &Balance) -> Tier {
+/// The tier by a limit's ladder. The balance holds the request, which needs at least `least`.
+pub fn tier_of(limit: &Limit, balance: &Balance, least: u64) -> Tier {
     let (Some(ladder), false) = (limit.ladder, matches!(balance.rule, Some(Rule::Unlimited { .. }))) else {
         return Tier::Normal;
     };
-    let share = 100 * (balance.held + balance.spent + balance.earlier_repaid);
+    let is_budget = balance.epoch.is_some() && matches!(limit.unit, Unit::Tokens | Unit::Micros);
+    let held = if is_budget { least.into() } else { balance.held };
+    let share = 100 * (held + balance.spent + balance.earlier_repaid);
     // A limit that gives nothing counts as used up.
     let reaches = |percent: u8| balance.gives <= 0 || share >= i128::from(percent) * balance.gives;
     if reaches(ladder.degrade_percent) {

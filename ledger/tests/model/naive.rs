@@ -428,7 +428,8 @@ impl Model {
             self.begin_values(&key);
             self.log.push((now, Happening::Leg(key.clone(), Fact::Hold(reserve.id, amount))));
             let balance = self.balance(&key, now);
-            tier = tier.max(tier_of(limit, &balance));
+            tier =
+                tier.max(tier_of(limit, &balance, reserve.request.minimum.get(limit.unit).unwrap_or(amount)));
             legs.push(Leg {
                 limit: limit.id.clone(),
                 amount,

@@ -39,7 +39,7 @@ impl Balance {
         // A balance that is in debt or nearly used up lends nothing. A bucket lends half of its level. For other
         // limits, all shards together get at most `share` percent of the remaining capacity.
         let most = match self.shape {
-            _ if self.debt > 0 || self.tier_with(0) == Tier::DegradedHeavy => 0,
+            _ if self.debt > 0 || self.find_tier(true, 0) == Tier::DegradedHeavy => 0,
             Shape::Bucket => (available + 1) / 2,
             Shape::Slots | Shape::Total => {
                 let share = (available + self.lent) * i128::from(share) / 100;

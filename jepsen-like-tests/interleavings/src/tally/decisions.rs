@@ -10,7 +10,7 @@ pub(super) const LADDER: [(u8, Tier); 2] = [(80, Tier::DegradedLight), (95, Tier
 
 impl Balance {
     /// The decision on a request for an amount; `None`: the request does not have this unit.
-    pub fn judge(&self, amount: Option<u64>) -> Result<Tier, Reason> {
+    pub fn judge(&self, amount: Option<u64>) -> Result<(), Reason> {
         let requested = i128::from(amount.unwrap_or(0));
         let available = self.available();
         let capacity_max = match self.boosted_rule() {
@@ -19,7 +19,7 @@ impl Balance {
                 (i128::from(limit) + i128::from(carry_over)).max(self.allowance(limit))
             }
             Some(Rule::Slots { limit }) => i128::from(limit).max(self.allowance(limit)),
-            Some(Rule::Unlimited { .. }) | None => return Ok(Tier::Normal),
+            Some(Rule::Unlimited { .. }) | None => return Ok(()),
         };
         if requested > available && requested > capacity_max {
             return Err(Reason::NeverFits);
@@ -28,11 +28,7 @@ impl Balance {
             return Err(Reason::Debt);
         }
         if requested <= available {
-            // A total that gives nothing admits only an amount of 0, and counts as used up.
-            let gives_nothing =
-                matches!(self.boosted_rule(), Some(Rule::Period { limit, .. }) if self.allowance(limit) <= 0);
-            let tier = if gives_nothing { Tier::DegradedHeavy } else { self.tier_with(requested) };
-            return Ok(amount.map_or(Tier::Normal, |_| tier));
+            return Ok(());
         }
         // The reason is `Held` if the request would fit after all holds and emergency shards have returned.
         Err(if requested <= available + self.held + self.in_shards() { Reason::Held } else { Reason::Spent })
@@ -70,15 +66,13 @@ impl Balance {
     }
 
     /// The tier after an additional amount.
-    pub(super) fn tier_with(&self, more: i128) -> Tier {
+    pub(super) fn find_tier(&self, with_holds: bool, more: i128) -> Tier {
         let Some(Rule::Period { limit, .. }) = self.boosted_rule() else { return Tier::Normal };
+        // A total that gives nothing counts as used up.
         let allowance = self.allowance(limit).max(0);
-        let used = (self.used - self.in_shards() + more + self.earlier_repaid) * 100;
+        let used = self.used - self.in_shards() - if with_holds { 0 } else { self.held };
+        let used = (used.max(0) + more + self.earlier_repaid) * 100;
         let reached = LADDER.iter().rev().find(|(percent, _)| used >= allowance * i128::from(*percent));
-        // A limit of 0 has no thresholds.
-        match reached {
-            Some((_, tier)) if allowance > 0 => *tier,
-            _ => Tier::Normal,
-        }
+        reached.map_or(Tier::Normal, |(_, tier)| *tier)
     }
 }

@@ -116,7 +116,7 @@ fn is_nearly_full(balance: &Balance) -> bool {
     balance.percent_used(true).is_some_and(|percent| percent >= NEARLY_FULL)
 }
 
-fn counts_holds(unit: Unit) -> bool {
+pub(super) fn counts_holds(unit: Unit) -> bool {
     !matches!(unit, Unit::Tokens | Unit::Micros)
 }
 

@@ -6,6 +6,7 @@ use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::labels::ValuesVerdict;
+use super::news::counts_holds;
 use super::{AHEAD_MS, LineageIndex, Tally};
 use crate::found::Kind;
 use crate::subject::Subject;
@@ -129,9 +130,14 @@ impl Tally {
         if !refusals.is_empty() {
             return Decision::Refused(refusals);
         }
-        let tiers = self
-            .list_requested_amounts(subject, lane, &granted)
-            .filter_map(|(index, amount)| self.lineages.at(index).balance.as_ref()?.judge(amount).ok());
+        let tiers = self.list_requested_amounts(subject, lane, &granted).filter_map(|(index, amount)| {
+            let balance = self.lineages.at(index).balance.as_ref()?;
+            let unit = self.unit_at(index);
+            let amount = amount?;
+            // A budget of tokens or money counts no holds, and only the least that this request needs.
+            let more = if counts_holds(unit) { amount.into() } else { i128::from(least.get(unit)?) };
+            Some(balance.find_tier(counts_holds(unit), more))
+        });
         Decision::Admitted(tiers.max().unwrap_or(Tier::Normal), granted)
     }
 

@@ -28,7 +28,7 @@ pub(super) struct ProjectedLineage {
 
 impl ProjectedLineage {
     pub(super) fn to_request(&self) -> LineageRequest<'_> {
-        LineageRequest { lineage: &self.lineage, amount: self.amount, held_before: self.held_before }
+        LineageRequest::new(&self.lineage, self.amount, self.held_before)
     }
 }
 
@@ -200,7 +200,7 @@ impl Book {
         now_ms: u64,
     ) -> Result<Tier, Refusal> {
         let requests = projected.iter().map(ProjectedLineage::to_request);
-        judge(requests, self.find_freeze_for_path(path), now_ms, self.header.generation, &self.calendars)
+        judge(requests, self.find_freeze_for_path(path), now_ms, &self.header, &self.calendars)
     }
 
     /// The limits that apply to a request at max(book time, `at_ms`), and the decision that it would get. Changes nothing.
@@ -293,7 +293,7 @@ impl Book {
         let command_record = key.tenant.as_ref().and_then(|tenant| self.tenant(tenant)?.record.as_deref());
         let amount = self.generations.amounts.find_for_lineage(key).active_at(u64::MAX);
         let decision_of_limit =
-            judge([balance.to_request()].into_iter(), None, now_ms, self.header.generation, &self.calendars);
+            judge([balance.to_request()].into_iter(), None, now_ms, &self.header, &self.calendars);
         let mut line = self.build_quota(&balance.lineage, balance.held_before, now_ms);
         line.frozen |= self.is_other_name_frozen(key, other_names.iter().map(|name| name.as_str()));
         Some(ExplainedLimit {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use crate::answer::{Hold, Tier};
-use crate::book::reservations::judge::{find_refill_time, ratio, tier_after_using};
+use crate::book::reservations::judge::{LineageRequest, compute_tier, find_refill_time, ratio};
 use crate::book::{Book, has_matching_scope};
 use crate::command::Request;
 use crate::exact::Exact;
@@ -279,6 +279,7 @@ impl Book {
         let key = &lineage.key;
         let available = lineage.current.columns.available;
         let (used, held, limit_amount) = lineage.used_held_and_limit(held_before);
+        let tier = compute_tier(&LineageRequest::new(lineage, None, held_before), self.header.rules_version);
         QuotaLine {
             limit: key.limit.clone(),
             level: key.level(),
@@ -296,7 +297,7 @@ impl Book {
             limit_amount: limit_amount.map(saturate),
             remaining: limit_amount.map(|_| saturate(available)),
             ratio_ppm: limit_amount.map_or(0, |_| ratio(lineage, 0).map_or(FULL_PPM, ratio_to_ppm)),
-            tier: if limit_amount.is_some() { tier_after_using(lineage, 0) } else { Tier::Normal },
+            tier: if limit_amount.is_some() { tier } else { Tier::Normal },
             debt: saturate(lineage.debt),
             suspended: lineage.debt > 0,
             frozen: self.is_frozen(key),

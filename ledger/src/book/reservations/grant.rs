@@ -32,6 +32,7 @@ impl Book {
         self.list_lineages(path, unopened).map(move |(leg, lineage)| LineageRequest {
             lineage,
             amount: leg.select_amount(amounts, rate_tokens),
+            minimum: None,
             held_before: leg
                 .row_index()
                 .map_or(0, |row_index| self.held_on_earlier_accounts(row_index, lineage)),
@@ -56,14 +57,19 @@ impl Book {
             .list_lineages(path, unopened)
             .filter(|(leg, _)| !leg.is_rate || rate_tokens.is_none())
             .map(|(_, lineage)| lineage);
+        let judge_grant = |granted: Amounts| {
+            let requests = self.list_lineage_requests(path, &granted, rate_tokens, unopened);
+            let with_minimum =
+                requests.map(|one| LineageRequest { minimum: request.minimum.get(one.lineage.unit), ..one });
+            Ok((granted, self.judge_requests(path, with_minimum)?))
+        };
         // With this option, a momentary shortage of a rate limit does not reduce the grant.
         if options.full_rate {
-            let granted = amounts_at_full_rate(request, reducing);
-            return Ok((granted, self.judge_path(path, &granted, rate_tokens, unopened)?));
+            return judge_grant(amounts_at_full_rate(request, reducing));
         }
         self.judge_path(path, &request.amounts_least(), rate_tokens, unopened)?;
         let granted = most_that_fits(requested, &request.minimum, reducing);
-        Ok((granted, self.judge_path(path, &granted, rate_tokens, unopened)?))
+        judge_grant(granted)
     }
 
     pub(crate) fn judge_path(
@@ -73,9 +79,15 @@ impl Book {
         rate_tokens: Option<u64>,
         unopened: &NewLineages,
     ) -> Result<Tier, Refusal> {
-        let lineage_requests = self.list_lineage_requests(path, amounts, rate_tokens, unopened);
-        let freeze = self.find_freeze_for_path(path);
-        judge(lineage_requests, freeze, self.header.clock_ms, self.header.generation, &self.calendars)
+        self.judge_requests(path, self.list_lineage_requests(path, amounts, rate_tokens, unopened))
+    }
+
+    fn judge_requests<'a>(
+        &self,
+        path: &Path,
+        requests: impl Iterator<Item = LineageRequest<'a>> + Clone,
+    ) -> Result<Tier, Refusal> {
+        judge(requests, self.find_freeze_for_path(path), self.header.clock_ms, &self.header, &self.calendars)
     }
 }
 

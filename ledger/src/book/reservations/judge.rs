@@ -10,7 +10,8 @@ use crate::exact::Exact;
 use crate::ids::LimitId;
 use crate::limits::{BOOSTS_PER_LINEAGE_MAX, LIMITS_PER_PLAN_MAX, SLOT_RETRY_MS};
 use crate::plan::{Ladder, Level, Rule};
-use crate::record::{Freeze, FreezeCause, LimitKind, Lineage};
+use crate::record::{Freeze, FreezeCause, Header, LimitKind, Lineage};
+use crate::rules::SPENT_TIERS;
 use crate::unit::{Amounts, Unit};
 
 /// What a request needs of one lineage.
@@ -20,8 +21,16 @@ pub(crate) struct LineageRequest<'a> {
     pub(crate) lineage: &'a Lineage,
     /// The amount; `None`: the request does not name the unit, so only the lineage's debt matters.
     pub(crate) amount: Option<u64>,
+    /// The least that the request accepts, if `amount` may be more than that.
+    pub(crate) minimum: Option<u64>,
     /// What open reservations of the running epoch hold on the lineage's earlier accounts.
     pub(crate) held_before: u128,
+}
+
+impl<'a> LineageRequest<'a> {
+    pub(crate) fn new(lineage: &'a Lineage, amount: Option<u64>, held_before: u128) -> Self {
+        LineageRequest { lineage, amount, minimum: None, held_before }
+    }
 }
 
 /// The refusal of one limit.
@@ -41,9 +50,10 @@ pub(crate) fn judge<'a>(
     requests: impl Iterator<Item = LineageRequest<'a>> + Clone,
     freeze: Option<&Freeze>,
     now_ms: u64,
-    generation: u64,
+    header: &Header,
     calendars: &Calendars,
 ) -> Result<Tier, Refusal> {
+    let generation = header.generation;
     if let Some(freeze) = freeze {
         return Err(Refusal::Rejected(build_freeze_rejection(freeze, generation, requests)));
     }
@@ -53,7 +63,8 @@ pub(crate) fn judge<'a>(
     let mut retry_at_ms = Some(0);
     for request in requests.clone() {
         match judge_one(&request, now_ms, calendars) {
-            Ok(found) => tier = tier.max(found),
+            Ok(()) if request.amount.is_none() => {}
+            Ok(()) => tier = tier.max(compute_tier(&request, header.rules_version)),
             Err(refusal) => {
                 let lineage = request.lineage;
                 retry_at_ms = retry_at_ms.zip(refusal.retry_at_ms).map(|(a, b): (u64, u64)| a.max(b));
@@ -164,13 +175,9 @@ fn reason_rank(reason: Reason) -> u8 {
     }
 }
 
-fn judge_one(request: &LineageRequest<'_>, now_ms: u64, calendars: &Calendars) -> Result<Tier, LimitRefusal> {
+fn judge_one(request: &LineageRequest<'_>, now_ms: u64, calendars: &Calendars) -> Result<(), LimitRefusal> {
     let (reason, (reset_at_ms, retry_at_ms)) = match find_refusal_reason(request) {
-        None => {
-            return Ok(request
-                .amount
-                .map_or(Tier::Normal, |amount| tier_after_using(request.lineage, amount)));
-        }
+        None => return Ok(()),
         Some(Reason::NeverFits) => (Reason::NeverFits, (None, None)),
         Some(reason) => (
             reason,
@@ -376,9 +383,26 @@ pub(crate) fn tier_for_ratio(ladder: &Ladder, ratio: (u128, u128)) -> Tier {
     }
 }
 
-/// The tier of a lineage after `extra` more is used.
+/// The tier of a lineage with a request, or without one if that has no amount.
+///
+/// A hold of tokens or money is a worst case, and most of it soon returns. So it would degrade requests although little is spent.
+pub(crate) fn compute_tier(request: &LineageRequest<'_>, rules_version: u32) -> Tier {
+    let LineageRequest { lineage, amount, minimum, held_before } = *request;
+    if rules_version < SPENT_TIERS || !lineage.alerts_ignore_holds(rules_version) {
+        return tier_after_using(lineage, amount.unwrap_or(0));
+    }
+    let least = u128::from(minimum.or(amount).unwrap_or(0));
+    let spent = lineage.alert_ratio(held_before, rules_version);
+    choose_tier(lineage, spent.map(|(spent, allowance)| (spent.plus(least), allowance)))
+}
+
+/// The tier of a lineage if all that is held, and `extra` more, counts as used.
 pub(crate) fn tier_after_using(lineage: &Lineage, extra: u64) -> Tier {
-    match (&lineage.ladder, ratio(lineage, extra)) {
+    choose_tier(lineage, ratio(lineage, extra))
+}
+
+fn choose_tier(lineage: &Lineage, ratio: Option<(u128, u128)>) -> Tier {
+    match (&lineage.ladder, ratio) {
         (Some(ladder), Some(ratio)) => tier_for_ratio(ladder, ratio),
         // A limit that gives nothing counts as used up.
         (Some(_), None) if lineage.allowance() == Some(0) => Tier::DegradedHeavy,
