@@ -13,12 +13,22 @@ pub fn rates_text(found: &v1::SearchRatesResponse, money: &Money) -> String {
         return "None of the requests that this list covers waits, or uses a shared rate or quota.\n"
             .to_owned();
     }
-    let mut rows =
-        Rows::new(["limit", "for", "amount", "full", "waiting", "longest wait", "running", "ended"]);
-    let mut add_row = |[limit, owner, amount, full]: [String; 4], part: &v1::RateUse| {
+    let mut rows = Rows::new([
+        "limit",
+        "for",
+        "amount",
+        "full",
+        "waiting",
+        "longest wait",
+        "running",
+        "ended",
+        "tokens",
+    ]);
+    let mut add_row = |[limit, owner, amount, full]: [String; 4], part: &v1::RateUse, counts_tokens: bool| {
         let [waiting, running, ended] = [part.waiting, part.running, part.ended].map(group_digits);
         let longest = if part.waiting > 0 { format_duration(part.longest_wait_ms) } else { String::new() };
-        rows.add([limit, owner, amount, full, waiting, longest, running, ended]);
+        let tokens = if counts_tokens { group_digits(part.tokens) } else { String::new() };
+        rows.add([limit, owner, amount, full, waiting, longest, running, ended, tokens]);
     };
     for rate in &found.rates {
         let subject = rate.subject.clone().unwrap_or_default();
@@ -35,17 +45,27 @@ pub fn rates_text(found: &v1::SearchRatesResponse, money: &Money) -> String {
             Some((amount, format!("{} %", balance.ratio_ppm / 10_000)))
         });
         let (amount, full) = level.unwrap_or_default();
+        let counts_tokens = rate.quota.as_ref().is_some_and(|balance| balance.unit() == v1::Unit::Tokens);
         let mut owner = owner_text(&subject);
         if !rate.upstreams.is_empty() {
             owner += &format!(" at {}", rate.upstreams.join(", "));
         }
-        add_row([subject.limit.clone(), owner, amount, full], &rate.total.clone().unwrap_or_default());
+        add_row(
+            [subject.limit.clone(), owner, amount, full],
+            &rate.total.clone().unwrap_or_default(),
+            counts_tokens,
+        );
         for part in rate.tenants.iter().filter(|_| subject.tenant.is_none()) {
             add_row(
                 [String::new(), format!("tenant {}", name(&part.tenant)), String::new(), String::new()],
                 part,
+                counts_tokens,
             );
         }
     }
-    format!("{}\nENDED counts the requests of the last {}.\n", rows.text(), format_duration(found.window_ms))
+    format!(
+        "{}\nENDED counts the requests of the last {}. TOKENS are theirs, weighted by the limit's `counts`.\n",
+        rows.text(),
+        format_duration(found.window_ms)
+    )
 }

@@ -1244,7 +1244,7 @@ pub struct QuotaLine {
     /// Absent: unlimited.
     #[prost(uint64, optional, tag = "7")]
     pub remaining: ::core::option::Option<u64>,
-    /// The used share of the limit, which decides the tier: in millionths, rounded down. 0: unlimited.
+    /// The share of the limit that is used or held: in millionths, rounded down. 0: unlimited.
     #[prost(uint64, tag = "8")]
     pub ratio_ppm: u64,
     #[prost(enumeration = "Tier", tag = "9")]
@@ -14436,7 +14436,7 @@ pub struct Rate {
     /// Of all tenants that the caller sees.
     #[prost(message, optional, tag = "5")]
     pub total: ::core::option::Option<RateUse>,
-    /// Those with the most requests first. At most 20.
+    /// Those with the most `tokens` first, or for other units the most requests. At most 20.
     #[prost(message, repeated, tag = "6")]
     pub tenants: ::prost::alloc::vec::Vec<RateUse>,
     /// A bucket gains `refill` in each `refill_ms`, and the limit of `quota` is its burst. Absent if `quota` is.
@@ -14462,7 +14462,7 @@ pub struct RateUse {
     pub running: u64,
     #[prost(uint64, tag = "5")]
     pub ended: u64,
-    /// What the ended requests have used, without the limit's weights.
+    /// What the ended requests have used, weighted by the limit's `counts`.
     #[prost(uint64, tag = "6")]
     pub tokens: u64,
 }

@@ -27,7 +27,7 @@ documents! {
         refill_ms: Option<u64> = rate.refill_ms,
         /// 0: requests do not wait for it
         wait_max_ms: u64 = rate.wait_max_ms,
-        /// Those with the most requests first. At most 20
+        /// Those with the most `tokens` first, or for other units the most requests. At most 20
         tenants: Vec<TenantRateUse> = rate.tenants.iter().map(TenantRateUse::of).collect(),
     }
 
@@ -43,7 +43,7 @@ documents! {
         longest_wait_ms: u64 = part.longest_wait_ms,
         running: u64 = part.running,
         ended: u64 = part.ended,
-        /// What the ended requests have used, without the limit's weights
+        /// What the ended requests have used, weighted by the limit's `counts`
         tokens: u64 = part.tokens,
     }
 }

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use holdfast_ledger::Book;
 use holdfast_ledger::ids::{TenantId, UserId};
 use holdfast_ledger::labels::LineageId;
-use holdfast_ledger::plan::{Plan, PlanExtension};
+use holdfast_ledger::plan::{CLASSES, Plan, PlanExtension, TokenWeights};
+use holdfast_ledger::unit::Unit;
 use holdfast_proto::usage::{Selector, is, read_row};
 use holdfast_proto::{Failure, v1};
 use tonic::Request;
@@ -86,18 +87,20 @@ impl RateList {
 
         self.count_running(cx, &mut balances);
         answer.window_ms = self.visit_recent_requests(reader, selector, |row| {
-            for (_, parts) in balances.iter_mut().filter(|(key, _)| has_used(row, key, &plan, &extension)) {
+            for (key, parts) in balances.iter_mut().filter(|(key, _)| has_used(row, key, &plan, &extension)) {
                 let part = parts.entry(row.tenant.clone()).or_default();
                 part.ended += 1;
-                part.tokens = part.tokens.saturating_add(count_tokens(row));
+                let weights = extension.limits.get(&key.limit).map(|limit| limit.counts).unwrap_or_default();
+                part.tokens = part.tokens.saturating_add(weigh_tokens(row, weights));
             }
         })?;
         for (key, rate) in rates {
             let parts = balances.remove(&key).unwrap_or_default();
             if self.only_tenant.is_none() || !parts.is_empty() {
+                let counts_tokens = plan.limit(&key.limit).is_some_and(|limit| limit.unit == Unit::Tokens);
                 answer.rates.push(v1::Rate {
                     total: Some(add_up(&parts)),
-                    tenants: list_largest(parts),
+                    tenants: list_largest(parts, counts_tokens),
                     ..rate
                 });
             }
@@ -223,9 +226,25 @@ fn has_used(row: &v1::UsageRow, key: &LineageId, plan: &Plan, extension: &PlanEx
     has_names && (has_leg() || (!upstream.is_empty() && models.into_iter().any(is_quota_of)))
 }
 
-fn count_tokens(row: &v1::UsageRow) -> u64 {
+/// Tokens of no class count once. So do all tokens of a program that reserves by itself.
+fn weigh_tokens(row: &v1::UsageRow, weights: TokenWeights) -> u64 {
     let mut amounts = row.used.iter().flat_map(|used| &used.amounts);
-    amounts.find(|used| used.unit() == v1::Unit::Tokens).map_or(0, |used| used.amount)
+    let mut plain = amounts.find(|used| used.unit() == v1::Unit::Tokens).map_or(0, |used| used.amount);
+    if !row
+        .receipt
+        .as_ref()
+        .and_then(|receipt| receipt.extras.as_ref())
+        .is_some_and(|extras| extras.by_gateway)
+    {
+        return plain;
+    }
+    let mut weighed: u64 = 0;
+    for item in row.details.iter().flat_map(|details| &details.tokens) {
+        let Some(class) = CLASSES.iter().position(|class| *class == item.name) else { continue };
+        plain = plain.saturating_sub(item.quantity);
+        weighed = weighed.saturating_add(item.quantity.saturating_mul(weights.by_class[class]));
+    }
+    weighed.saturating_add(plain)
 }
 
 fn add_up(parts: &Parts) -> v1::RateUse {
@@ -240,9 +259,11 @@ fn add_up(parts: &Parts) -> v1::RateUse {
     total
 }
 
-fn list_largest(parts: Parts) -> Vec<v1::RateUse> {
+fn list_largest(parts: Parts, counts_tokens: bool) -> Vec<v1::RateUse> {
     let mut largest = Vec::from_iter(parts.into_iter().map(|(tenant, part)| v1::RateUse { tenant, ..part }));
-    largest.sort_by_key(|part| Reverse(part.waiting + part.running + part.ended));
+    largest.sort_by_key(|part| {
+        Reverse((counts_tokens.then_some(part.tokens), part.waiting + part.running + part.ended))
+    });
     largest.truncate(RATE_TENANTS_MAX);
     largest
 }
