@@ -375,11 +375,15 @@ pub(crate) const ON_SHARDS_MAX: usize = 100_000;
 /// Further models that one request may name, such as those to fall back to. Each needs a search of the price book.
 pub(crate) const MODELS_PER_REQUEST_MAX: usize = 32;
 
-/// Requests of one user that may hold their likely amount on rates and quotas, at one gateway. An agent runs a few subagents at once.
-pub(crate) const LIKELY_PER_USER_MAX: usize = 8;
+/// Requests of one user that may hold their likely amount on rates and quotas, at one gateway. An agent runs ten subagents at once.
+pub(crate) const LIKELY_PER_USER_MAX: u64 = 16;
 
 /// The same for one tenant.
-pub(crate) const LIKELY_PER_TENANT_MAX: usize = 32;
+pub(crate) const LIKELY_PER_TENANT_MAX: u64 = 32;
+
+/// Above this many tokens a minute, both numbers grow in proportion to the limit, for requests that continue a conversation. The
+/// debt that they can cause then takes the same time to repay.
+pub(crate) const LIKELY_GROWTH_TOKENS_PER_MINUTE: u64 = 500_000;
 
 /// The tenths of a prompt that are likely to be cached, if it contains an earlier answer of the model.
 pub(crate) const LIKELY_CACHED_TENTHS: u64 = 9;

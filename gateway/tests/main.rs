@@ -3,6 +3,7 @@
 
 mod admin;
 mod admission;
+mod agents;
 mod api;
 mod capacity;
 mod client;

@@ -13,6 +13,7 @@ use holdfast_client::{ErrorReason, Failure, ReservationId};
 use holdfast_proto::json::{RefusedBy, object};
 use holdfast_proto::ledger::answer::{Reason, Rejection};
 use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::plan::Limit;
 use holdfast_proto::ledger::{Amounts, Unit};
 use serde_json::{Map, Value};
 
@@ -59,8 +60,10 @@ impl ErrorCode {
 /// Whether the client may try again by itself. It learns this from the header `x-should-retry`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RetryAdvice {
-    /// The client follows its own rules.
+    /// The client follows its own rules, unless the wait is long.
     Unspecified,
+    /// The client follows its own rules, however long the wait is. The debt of a rate must not end an agent's session.
+    Transient,
     Retry,
     DoNotRetry,
 }
@@ -369,6 +372,7 @@ impl ErrorAnswer {
         let advice = compute_advice(&failure, request, policy.as_deref(), has_rate_tokens);
         let retry_after_ms = advice.wait_ms;
         let Failure { message, facts, .. } = failure;
+        let is_another_spent = advice.message.is_some();
         let mut message = advice.message.unwrap_or(message);
         let refused_by = facts.rejection.as_ref().filter(|rejection| !is_freeze(rejection));
         if refused_by.is_none() && facts.rejection.is_some() {
@@ -383,9 +387,13 @@ impl ErrorAnswer {
         // Coding agents treat the error code of a total as final. If only the holds of running requests are in the way
         // and the wait is short, tell them explicitly to retry.
         let is_held = is_total && refused_by.is_some_and(|rejection| rejection.reason == Reason::Held);
+        let is_rate = refused_by
+            .and_then(|rejection| policy.as_ref()?.limit(&rejection.limit))
+            .is_some_and(Limit::is_rate);
         answer.retry = match retry_after_ms {
             None => RetryAdvice::DoNotRetry,
             Some(ms) if is_held && u128::from(ms) < RETRY_WORTHWHILE.as_millis() => RetryAdvice::Retry,
+            Some(_) if is_rate && !is_another_spent => RetryAdvice::Transient,
             Some(_) => RetryAdvice::Unspecified,
         };
         let mut remaining_quota = RemainingQuota::from_refusal(&facts.quota, refused_by, request, policy);
@@ -449,7 +457,9 @@ impl ErrorAnswer {
             (RetryAdvice::DoNotRetry, _) => Prospect::Final,
             (_, Some(wait_ms)) => Prospect::RetryAfter { wait_ms },
             (RetryAdvice::Retry, None) => Prospect::Retry,
-            (RetryAdvice::Unspecified, None) => Prospect::from_status(self.status.as_u16()),
+            (RetryAdvice::Unspecified | RetryAdvice::Transient, None) => {
+                Prospect::from_status(self.status.as_u16())
+            }
         };
         (api.only_events)((api.error_body)(self.object(api)), form, prospect)
     }
@@ -475,7 +485,7 @@ impl ErrorAnswer {
             headers.insert(HeaderName::from_static("retry-after-ms"), ms.into());
         }
         let should_retry = match self.retry_advice() {
-            RetryAdvice::Unspecified => return,
+            RetryAdvice::Unspecified | RetryAdvice::Transient => return,
             RetryAdvice::Retry => "true",
             RetryAdvice::DoNotRetry => "false",
         };

@@ -6,7 +6,7 @@ mod quotas;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{Unit, v1};
 use holdfast_proto::json::explained_refusal;
-use holdfast_proto::ledger::plan::{TokenClasses, TokenWeights};
+use holdfast_proto::ledger::plan::{Rule, TokenClasses, TokenWeights};
 
 pub use self::quotas::predict_default_attempts;
 pub(crate) use self::quotas::{QuotaLimit, QuotaTarget};
@@ -23,11 +23,21 @@ pub(crate) struct TokenForecast {
     /// The maximum of the completions. 0 if the body has none.
     max_tokens: u64,
     pub(crate) streams: bool,
+    pub(crate) has_earlier_answer: bool,
 }
 
 /// A reservation has one amount for all these limits, so the largest applies.
 pub(crate) fn weigh_largest(weights: &[TokenWeights], tokens: TokenClasses, max_tokens: u64) -> u64 {
     weights.iter().map(|weights| weights.weigh(tokens, max_tokens)).max().unwrap_or(0)
+}
+
+/// What a rule gives in a minute. 0 for a rule that does not refill steadily.
+pub(crate) fn compute_amount_per_minute(rule: &Rule) -> u64 {
+    match rule {
+        Rule::Bucket { amount, per_ms, .. } => amount.saturating_mul(60_000) / per_ms,
+        Rule::Unlimited { .. } => u64::MAX,
+        Rule::Period { .. } | Rule::Concurrency { .. } => 0,
+    }
 }
 
 impl TokenForecast {
@@ -51,6 +61,7 @@ impl TokenForecast {
             whole: TokenClasses { input: prompt.saturating_add(stored), output: completion, ..none },
             max_tokens: if is_bounded { completion } else { 0 },
             streams: false,
+            has_earlier_answer: traits.has_earlier_answer,
         }
     }
 

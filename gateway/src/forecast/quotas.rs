@@ -10,7 +10,7 @@ use holdfast_proto::ledger::capacity::UpstreamAttempt;
 use holdfast_proto::ledger::ids::RouteName;
 use holdfast_proto::ledger::plan::TokenWeights;
 
-use super::{TokenForecast, forecast_first_turn};
+use super::{TokenForecast, compute_amount_per_minute, forecast_first_turn};
 use crate::config::Requests;
 
 /// An upstream, and the provider's name of a model.
@@ -24,6 +24,7 @@ pub(crate) struct QuotaTarget<'a> {
 pub(crate) struct QuotaLimit {
     /// `None` if the limit does not count tokens.
     pub(crate) weights: Option<TokenWeights>,
+    pub(crate) amount_per_minute: u64,
     pub(crate) has_line: bool,
     pub(crate) counts_slots: bool,
 }
@@ -55,6 +56,7 @@ impl QuotaTarget<'_> {
         limits
             .map(|(limit, settings)| QuotaLimit {
                 weights: (limit.unit == Unit::Tokens).then_some(settings.counts),
+                amount_per_minute: compute_amount_per_minute(&limit.rule),
                 has_line: settings.wait_max_ms.is_some(),
                 counts_slots: limit.unit == Unit::Slots,
             })

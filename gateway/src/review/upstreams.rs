@@ -5,8 +5,8 @@ use holdfast_proto::ledger::unit::Unit;
 
 use super::Review;
 
-/// The tokens of a long prompt.
-const BURST_TOKENS_LEAST: u64 = 200_000;
+/// The prompts of a few agents whose caches have expired.
+const BURST_TOKENS_LEAST: u64 = 1_000_000;
 
 impl Review {
     /// A reservation has one amount for all its quotas or rates, so two of them cannot weigh tokens differently.
@@ -22,16 +22,18 @@ impl Review {
         Some(self.make_limit_error(limit, &[], problem))
     }
 
-    /// An attempt holds at most the burst, so larger requests can overrun the provider's quota.
+    /// A few agents fill a small burst. Their sessions then move to another upstream, which lacks their cache. Only Azure needs a small
+    /// burst, since it counts in fixed windows.
     pub(super) fn check_small_burst(&self, limit: &Limit) -> Option<PlanError> {
         let Rule::Bucket { amount, burst, .. } = limit.rule else { return None };
         let least = amount.min(BURST_TOKENS_LEAST);
-        if limit.unit != Unit::Tokens || burst >= least {
+        let is_azure = self.list_upstreams(limit).iter().all(|name| name.to_lowercase().contains("azure"));
+        if limit.unit != Unit::Tokens || burst >= least || is_azure {
             return None;
         }
         let problem = format!(
-            "is only {burst} tokens. A larger request holds no more than that, so long prompts can exceed the provider's quota. \
-             Remove `burst`, or raise it to {least}"
+            "is only {burst} tokens. A few long requests fill it, so others wait, or lose their cache at another upstream. \
+             Remove `burst`, or raise it to {least}. For Azure, keep it, and put `azure` into the upstream's name"
         );
         Some(self.make_limit_error(limit, &["bucket", "burst"], problem))
     }

@@ -161,6 +161,27 @@ async fn real_refusals_block_although_a_small_chat_would_pass() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_refusal_by_a_half_used_budget_is_shown_until_the_budget_changes() {
+    let company = Company::new().await;
+    let team = json!({"limit": "team", "tenant": "acme"});
+    company.set(team.clone(), "0.04 EUR").await;
+    company.spend("acme", "bob", 10, 20_000).await;
+    let ada = company.member("acme", "ada");
+    let (_, key) = company.own_key(&ada, "laptop").await;
+    let long = json!({"model": "large", "max_tokens": 1, "messages": [{"role": "user", "content": "word ".repeat(8_000)}]});
+    let bearer = format!("Bearer {key}");
+    let refused = company.gateway.post("/v1/chat/completions", &[("authorization", &bearer)], &long).await;
+    assert_eq!(refused.document()["error"]["reason"], "spent", "{}", refused.text);
+    eventually("the refusal is shown", async || {
+        (company.standing(&ada).await["blocks"][0]["refused"]["model"] == "large").then_some(())
+    })
+    .await;
+    company.set(team, "0.05 EUR").await;
+    assert_eq!(company.standing(&ada).await["blocks"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_full_rate_blocks_only_if_requests_cannot_wait() {
     let company = Company::new().await;
     for (tenant, wait, is_blocked) in [("acme", "", true), ("zeta", ", wait_max: 60s", false)] {

@@ -113,11 +113,17 @@ fn the_examples_have_no_warning() {
 }
 
 #[test]
-fn a_burst_below_a_long_prompt_is_warned_of() {
-    let azure = example("azure-tokens");
-    let small = with_bucket(&azure, "amount: 300_000, per: 1m, burst: 30_000");
-    assert_eq!(list_warnings(&small), ["limits.azure-tokens.bucket.burst"]);
-    assert_eq!(list_warnings(&with_bucket(&azure, "amount: 30_000, per: 1m")), [""; 0]);
+fn a_small_burst_is_warned_of_unless_the_provider_has_fixed_windows() {
+    for (id, bucket, is_warned_of) in [
+        ("anthropic-tokens", "amount: 2_000_000, per: 1m, burst: 200_000", true),
+        ("anthropic-tokens", "amount: 2_000_000, per: 1m, burst: 1_000_000", false),
+        ("openai-tokens", "amount: 300_000, per: 1m, burst: 200_000", true),
+        ("openai-tokens", "amount: 30_000, per: 1m", false),
+        ("azure-tokens", "amount: 300_000, per: 1m, burst: 30_000", false),
+    ] {
+        let warnings = Vec::from_iter(is_warned_of.then(|| format!("limits.{id}.bucket.burst")));
+        assert_eq!(list_warnings(&with_bucket(&example(id), bucket)), warnings, "{id}: {bucket}");
+    }
 }
 
 #[test]

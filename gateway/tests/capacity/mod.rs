@@ -2,7 +2,7 @@
 
 mod changes;
 mod failover;
-mod guide;
+pub mod guide;
 mod legacy_wait;
 mod lines;
 mod now;

@@ -55,22 +55,22 @@ async fn four_agents_fit_a_teams_rate_and_the_budget_counts_all_their_tokens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_eight_requests_of_a_user_hold_the_likely_amount() {
+async fn only_sixteen_requests_of_a_user_hold_the_likely_amount() {
     // A request counts once, although it has a quota too.
     let world = World::new(&plan("", &(example_without_refill(RATE) + &example("openai-tokens")))).await;
     let gateway = world.gateway("a", name_upstream("openai")).await;
     let read_held = async || world.line("acme", None, RATE).await.held;
     let stream = endless_chat(10_000);
     let likely = PROMPT + 4_096;
-    let mut running = join_all((0..8).map(|_| gateway.begin("acme/ada", &[], &stream))).await;
+    let mut running = join_all((0..16).map(|_| gateway.begin("acme/ada", &[], &stream))).await;
     running.push(gateway.begin("acme/bo", &[], &stream).await);
-    assert_eq!(read_held().await, 9 * likely);
+    assert_eq!(read_held().await, 17 * likely);
     running.push(gateway.begin("acme/ada", &[], &stream).await);
-    assert_eq!(read_held().await, 9 * likely + PROMPT + 10_000);
+    assert_eq!(read_held().await, 17 * likely + PROMPT + 10_000);
 
     drop(running);
     world.used("acme", RATE).await;
-    for _ in 0..8 {
+    for _ in 0..16 {
         assert_eq!(gateway.chat("acme/ada", json!({"metadata": {"stand_in_status": 400}})).await.status, 400);
     }
     let _again = gateway.begin("acme/ada", &[], &stream).await;
@@ -94,7 +94,8 @@ async fn a_free_failure_books_nothing_and_a_stream_without_usage_more_than_its_h
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_document_fits_and_a_full_rate_advises_no_lower_maximum() {
-    let world = make_world().await;
+    let rate = with_bucket(&example(RATE), "amount: 1, per: 1m, burst: 200_000");
+    let world = World::new(&plan("", &(rate + BUDGET))).await;
     let gateway = world.gateway("a", |_| {}).await;
     let file = json!({"type": "file", "file": {"file_data": format!("JVBERi0x{}", "A".repeat(1_200_000))}});
     // A bucket that is not full would refuse the estimate, even if that is cut to the burst.

@@ -35,6 +35,8 @@ pub struct AdmissionMetrics {
     pub(crate) shard_asks_refused: Counter,
     /// Usable emergency shards.
     pub shards: Gauge,
+    /// Busy subjects that get no emergency shard.
+    pub(crate) shards_missing: Gauge,
     /// 1 if another process was registered under this gateway's name.
     pub(crate) shards_fenced: Gauge,
     /// The generation of the plan that this gateway uses.
@@ -76,6 +78,7 @@ impl AdmissionMetrics {
             shard_refusals: Counter::default(),
             shard_asks_refused: Counter::default(),
             shards: Gauge::default(),
+            shards_missing: Gauge::default(),
             shards_fenced: Gauge::default(),
             plan_generation: Gauge::default(),
             plan_unreadable: Gauge::default(),
@@ -115,6 +118,8 @@ impl AdmissionMetrics {
         let refused = "Emergency shards that the ledger refused to issue or extend";
         r.register("shard_asks_refused", refused, self.shard_asks_refused.clone());
         r.register("shards", "Usable emergency shards", self.shards.clone());
+        let missing = "Emergency shards that this gateway needs and does not get";
+        r.register("shards_missing", missing, self.shards_missing.clone());
         let fenced =
             "1 if another process was registered under this gateway's name; give each gateway its own name";
         r.register("shards_fenced", fenced, self.shards_fenced.clone());

@@ -157,24 +157,30 @@ impl Keeper {
 
     /// Counts a request that was admitted, by the ledger or from a shard. `amounts` are what it holds.
     pub fn admitted(&mut self, subject: &ShardSubject, amounts: &Amounts, at_ms: u64) {
-        self.count_request(&subject.clone().into(), amounts, at_ms);
+        self.count_request(&subject.clone().into(), amounts, &Amounts::NONE, at_ms);
     }
 
-    /// As [`Keeper::admitted`], for a model with other names.
-    pub(crate) fn count_request(&mut self, named: &NamedSubject, amounts: &Amounts, at_ms: u64) {
+    /// As [`Keeper::admitted`], for a model with other names, and for a request that accepts a `minimum`.
+    pub(crate) fn count_request(
+        &mut self,
+        named: &NamedSubject,
+        amounts: &Amounts,
+        minimum: &Amounts,
+        at_ms: u64,
+    ) {
         if self.stopped {
             return;
         }
         let Some(caps) = self.plan.routes.get(&named.subject.route) else { return };
         let ttl_ms = caps.ttl_ms;
         if let Some(state) = self.subjects.get_mut(named) {
-            state.traffic.add(amounts, at_ms, ttl_ms);
+            state.traffic.add(amounts, minimum, at_ms, ttl_ms);
             return;
         }
         if self.subjects.len() >= SUBJECTS_WATCHED_MAX {
             self.make_room(at_ms);
         }
-        self.subjects.entry(named.clone()).or_default().traffic.add(amounts, at_ms, ttl_ms);
+        self.subjects.entry(named.clone()).or_default().traffic.add(amounts, minimum, at_ms, ttl_ms);
     }
 
     /// Notes how many slots the requests of a subject use at this moment. Its shard gets the largest of these numbers. Without them,
@@ -268,6 +274,18 @@ impl Keeper {
             closes.extend(state.and_then(|state| state.close_unfit(&wanted.amounts, now_ms)));
         }
         Round { closes, asks: self.make_shard_requests(&wanted, now_ms, new_id) }
+    }
+
+    /// How many of the busiest subjects have no shard, because the ledger has refused it or it does not fit `per_gateway_max`.
+    #[cfg(feature = "admission")]
+    pub(crate) fn count_missing_shards(&self, now_ms: u64) -> usize {
+        let targets = self.list_target_shards(now_ms);
+        let lacking = self.list_busiest_subjects(now_ms).into_iter().filter(|(_, state)| !state.is_granted());
+        lacking
+            .filter(|(named, state)| {
+                state.was_refused || !targets.iter().any(|target| target.named == **named)
+            })
+            .count()
     }
 
     /// Records the answer to a request for a shard.

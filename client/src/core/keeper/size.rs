@@ -1,5 +1,6 @@
 //! Computes the size of each emergency shard from its subject's recent traffic. If the shards of a route together
-//! exceed the maximum for one gateway, they are scaled down.
+//! exceed the maximum for one gateway, they are scaled down. Each unit is scaled alone: a request usually uses far fewer tokens than it
+//! asks for, so few tokens may still serve many requests.
 //!
 //! Arrays of four have one element for each `Unit`.
 
@@ -9,15 +10,12 @@ use holdfast_proto::ledger::{Amounts, Unit};
 
 use super::traffic::{Traffic, collect_amounts};
 
-/// Units that are scaled by the same ratio. Slots come back after use, so they are scaled alone.
-const SCALED_TOGETHER: [&[Unit]; 2] = [&[Unit::Requests, Unit::Tokens, Unit::Micros], &[Unit::Slots]];
-
 /// The size of a shard.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Size {
     /// The wanted size before any scaling.
     pub(super) whole: Amounts,
-    /// One average request. A smaller shard is of no use.
+    /// The least that an average request accepts. A smaller shard is of no use.
     pub(super) least: Amounts,
 }
 
@@ -26,7 +24,7 @@ impl Size {
     /// many as were in use at one time, or else as the requests of that minute took.
     pub(super) fn from_traffic(traffic: &Traffic, now_ms: u64, ttl_ms: u64) -> Size {
         let peak = traffic.peak(now_ms);
-        let least = traffic.average();
+        let average = traffic.average();
         let whole = collect_amounts(|unit| {
             let peak_minute = u128::from(peak.get(unit).unwrap_or(0));
             let for_one_ttl = match unit {
@@ -35,9 +33,9 @@ impl Size {
                     (peak_minute * u128::from(ttl_ms)).div_ceil(60_000)
                 }
             };
-            for_one_ttl.max(least.get(unit).unwrap_or(0).into())
+            for_one_ttl.max(average.get(unit).unwrap_or(0).into())
         });
-        Size { whole, least }
+        Size { whole, least: traffic.average_least() }
     }
 }
 
@@ -54,7 +52,7 @@ impl Ratio {
     }
 }
 
-/// Scales sizes down until their sum is within `max`. Leaves out shards that would be smaller than one average request, the
+/// Scales sizes down until their sum is within `max`. Leaves out shards that would be too small to be of use, the
 /// last ones first, so that the first ones get more.
 pub(super) fn scale(sizes: &[Size], max: &Amounts) -> Vec<Option<Amounts>> {
     let mut totals = [0; 4];
@@ -86,22 +84,13 @@ pub(super) fn scale(sizes: &[Size], max: &Amounts) -> Vec<Option<Amounts>> {
 
 /// The ratio to scale by, for each unit.
 fn compute_ratios(totals: &[u128; 4], max: &Amounts) -> [Ratio; 4] {
-    let mut ratios = [Ratio { part: 1, whole: 1 }; 4];
-    for units in SCALED_TOGETHER {
-        let bounds = units.iter().filter_map(|unit| {
-            let part = u128::from(max.get(*unit)?);
-            let whole = totals[*unit as usize];
-            (part < whole).then_some(Ratio { part, whole })
-        });
-        let tightest =
-            bounds.min_by(|a, b| a.part.saturating_mul(b.whole).cmp(&b.part.saturating_mul(a.whole)));
-        if let Some(tightest) = tightest {
-            for unit in units.iter() {
-                ratios[*unit as usize] = tightest;
-            }
+    Unit::ALL.map(|unit| {
+        let whole = totals[unit as usize];
+        match max.get(unit).map(u128::from) {
+            Some(part) if part < whole => Ratio { part, whole },
+            _ => Ratio { part: 1, whole: 1 },
         }
-    }
-    ratios
+    })
 }
 
 /// Scales one unit. Rounds down, and gives what is left over to the shards that lost most by rounding.

@@ -142,20 +142,16 @@ fn sizes_are_scaled_down_to_what_a_gateway_may_have() {
     let three = [size(60, 600), size(30, 300), size(20, 200)];
     let ten = Amounts::NONE.with(Unit::Requests, 10);
     assert_eq!(scaled(&three, requests(110)), [Some([60, 600, 2]), Some([30, 300, 2]), Some([20, 200, 2])]);
-    assert_eq!(
-        scaled(&three, ten),
-        [Some([5, 55, 2]), Some([3, 27, 2]), Some([2, 18, 2])],
-        "with the tokens for them"
-    );
+    assert_eq!(scaled(&three, ten), [Some([5, 600, 2]), Some([3, 300, 2]), Some([2, 200, 2])]);
     assert_eq!(
         scaled(&three, ten.with(Unit::Tokens, 55)),
-        [Some([3, 30, 2]), Some([1, 15, 2]), Some([1, 10, 2])]
+        [Some([5, 30, 2]), Some([3, 15, 2]), Some([2, 10, 2])]
     );
     assert_eq!(
         scaled(&three, Amounts::NONE.with(Unit::Slots, 2)),
         [Some([60, 600, 1]), Some([30, 300, 1]), None]
     );
-    assert_eq!(scaled(&[size(9, 90); 4], requests(2)), [Some([1, 10, 2]), Some([1, 10, 2]), None, None]);
+    assert_eq!(scaled(&[size(9, 90); 4], requests(2)), [Some([1, 90, 2]), Some([1, 90, 2]), None, None]);
     assert_eq!(scaled(&three, requests(0)), [None, None, None]);
     let huge = [size(u64::MAX, u64::MAX); 3];
     assert_eq!(
@@ -418,7 +414,8 @@ fn what_traffic_says() {
     let mut traffic = Traffic::default();
     // The second call comes late: its caller read the clock before the first call.
     for (at_ms, tokens) in [(TTL_MS, 100), (TTL_MS - 1, 50), (TTL_MS + MINUTE_MS, 30)] {
-        traffic.add(&Amounts::NONE.with(Unit::Tokens, tokens), at_ms, TTL_MS);
+        let minimum = if tokens == 100 { Amounts::NONE.with(Unit::Tokens, 10) } else { Amounts::NONE };
+        traffic.add(&Amounts::NONE.with(Unit::Tokens, tokens), &minimum, at_ms, TTL_MS);
     }
     // Columns: time since the first request. Expected: requests of the last `ttl`, and tokens of the busiest minute.
     for (after_ms, busy, peak) in [
@@ -433,6 +430,7 @@ fn what_traffic_says() {
         assert_eq!(traffic.count_recent_requests(now_ms, TTL_MS), busy, "{after_ms}");
         assert_eq!(traffic.peak(now_ms).get(Unit::Tokens), peak, "{after_ms}");
         assert_eq!(traffic.average().get(Unit::Tokens), Some(60), "{after_ms}");
+        assert_eq!(traffic.average_least().get(Unit::Tokens), Some(30), "{after_ms}");
     }
     assert_eq!(traffic.count_recent_requests(TTL_MS + MINUTE_MS, 2 * TTL_MS), 0, "another `ttl` begins anew");
 }

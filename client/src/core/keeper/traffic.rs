@@ -14,6 +14,8 @@ struct Minute {
     requests: u64,
     /// Amounts by unit.
     sums: [u64; 4],
+    /// The same for the least that the requests accept.
+    least_sums: [u64; 4],
     /// The most slots that were in use at one time. 0: they were not measured.
     slots_peak: u64,
 }
@@ -31,7 +33,7 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn add(&mut self, amounts: &Amounts, at_ms: u64, ttl_ms: u64) {
+    pub(super) fn add(&mut self, amounts: &Amounts, minimum: &Amounts, at_ms: u64, ttl_ms: u64) {
         // Calls may arrive out of time order.
         let at_ms = at_ms.max(self.last_at_ms);
         let minute = self.minute(at_ms);
@@ -39,6 +41,8 @@ impl Traffic {
         for (unit, amount) in amounts.iter() {
             let sum = &mut minute.sums[unit as usize];
             *sum = sum.saturating_add(amount);
+            let least_sum = &mut minute.least_sums[unit as usize];
+            *least_sum = least_sum.saturating_add(minimum.get(unit).unwrap_or(amount));
         }
         let (requests, requests_before) = self.window_counts(at_ms, ttl_ms);
         self.requests = requests + 1;
@@ -81,8 +85,18 @@ impl Traffic {
 
     /// The amounts of one average request, rounded up. Taken from the last minutes that had requests, however long ago.
     pub(super) fn average(&self) -> Amounts {
+        self.compute_average(|minute| minute.sums)
+    }
+
+    /// As [`Traffic::average`], for the least that a request accepts.
+    pub(super) fn average_least(&self) -> Amounts {
+        self.compute_average(|minute| minute.least_sums)
+    }
+
+    fn compute_average(&self, sums: impl Fn(&Minute) -> [u64; 4]) -> Amounts {
         let requests: u64 = self.minutes.iter().map(|minute| minute.requests).sum();
-        let sum = |unit: Unit| self.minutes.iter().map(|minute| u128::from(minute.sums[unit as usize])).sum();
+        let sum =
+            |unit: Unit| self.minutes.iter().map(|minute| u128::from(sums(minute)[unit as usize])).sum();
         collect_amounts(|unit| u128::div_ceil(sum(unit), requests.max(1).into()))
     }
 

@@ -12,6 +12,8 @@ use crate::limits::{SHARD_OVERSIZE, SHARD_RETRY_MS};
 pub(super) struct SubjectState {
     pub(super) traffic: Traffic,
     shard: Option<RequestedShard>,
+    /// Whether the ledger's last decision about its shard was a refusal.
+    pub(super) was_refused: bool,
     /// A new shard may be asked for from this time on.
     ask_again_at_ms: u64,
     /// By unit: the most to ask for, and until when. The rest is left to other gateways.
@@ -223,10 +225,12 @@ impl SubjectState {
                 shard.wanted = shard_request.amounts;
                 shard.extended_at_ms = asked_at_ms;
                 shard.lives_ms = lives_ms;
+                self.was_refused = false;
             }
             AskAnswer::Lost => shard.may_exist = true,
             AskAnswer::Refused | AskAnswer::EpochClosed => {
                 if answer == AskAnswer::Refused {
+                    self.was_refused = true;
                     self.ask_again_at_ms = now_ms.saturating_add(SHARD_RETRY_MS);
                 }
                 // A shard that may exist in the ledger must be closed there. Otherwise it is enough to forget it.

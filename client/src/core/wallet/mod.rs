@@ -3,7 +3,7 @@
 //!
 //! Of two `Terms` of a shard, the newer ones have the larger `fence`.
 //!
-//! Amounts follow the rules of the ledger. A request is held in full or not at all. What was not used comes back, and what was
+//! Amounts follow the rules of the ledger. A request is held in full or not at all, unless it has a minimum. What was not used comes back, and what was
 //! used beyond the hold is taken from what is left. Every call may be repeated: while the run is remembered, it gives the same
 //! answer and books nothing twice.
 //!
@@ -25,6 +25,7 @@ use holdfast_proto::ledger::{Amounts, OtherNames, Unit};
 
 pub use self::columns::Columns;
 pub use self::figures::{ShardEnd, ShardFigures, ShardState, Violation};
+pub(crate) use self::run::RunRequest;
 pub use self::run::{NamedRun, Run, RunId, RunRefusal, RunState, used_amounts};
 use self::shard::Shard;
 pub(crate) use self::terms::NamedSubject;
@@ -160,19 +161,19 @@ impl Wallet {
         amounts: Amounts,
         now_ms: u64,
     ) -> Result<Run, WalletRefusal> {
-        self.admit_named(subject, OtherNames::none(), user, amounts, now_ms, |_| true)
+        let request =
+            RunRequest { subject, other_names: OtherNames::none(), user, amounts, minimum: Amounts::NONE };
+        self.admit_request(request, now_ms, |_| true).map(|(run, _)| run)
     }
 
-    /// As [`Wallet::admit`], on a shard with these other names of the model.
-    pub(crate) fn admit_named(
+    /// As [`Wallet::admit`]. Also returns what the run holds.
+    pub(crate) fn admit_request(
         &mut self,
-        subject: &ShardSubject,
-        other_names: &OtherNames,
-        user: Option<&UserId>,
-        amounts: Amounts,
+        request: RunRequest<'_>,
         now_ms: u64,
         may_use: impl Fn(ShardId) -> bool,
-    ) -> Result<Run, WalletRefusal> {
+    ) -> Result<(Run, Amounts), WalletRefusal> {
+        let RunRequest { subject, other_names, user, amounts, minimum } = request;
         if self.fenced {
             return Err(WalletRefusal::Fenced);
         }
@@ -182,15 +183,16 @@ impl Wallet {
             if shard.other_names != *other_names || !may_use(*id) {
                 continue;
             }
-            if let Some(why) = shard.find_refusal(user, &amounts, now_ms) {
+            let held = shard.shorten(user, amounts, &minimum);
+            if let Some(why) = shard.find_refusal(user, &held, now_ms) {
                 refusal = refusal.max(why);
                 continue;
             }
-            let run = RunId { shard: *id, number: shard.hold(user, amounts, now_ms) };
+            let run = RunId { shard: *id, number: shard.hold(user, held, now_ms) };
             let tier = shard.terms.tier;
             self.holds.push_back((now_ms, run));
             self.assert_balanced(run.shard);
-            return Ok(Run { id: run, tier });
+            return Ok((Run { id: run, tier }, held));
         }
         Err(refusal)
     }

@@ -4,9 +4,9 @@ use std::fmt;
 
 use holdfast_proto::ledger::answer::Tier;
 use holdfast_proto::ledger::ids::{IdempotencyKey, UserId};
-use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::ledger::{Amounts, OtherNames, Unit};
 
-use super::ShardId;
+use super::{ShardId, ShardSubject};
 
 /// The id of a run, written as `SHARD-N`. It differs from the id of any reservation, since the ledger may still hold something
 /// under the reservation's id.
@@ -22,6 +22,18 @@ impl fmt::Display for RunId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.shard, self.number)
     }
+}
+
+/// What a request asks of a shard.
+#[derive(Clone, Copy)]
+pub(crate) struct RunRequest<'a> {
+    pub(crate) subject: &'a ShardSubject,
+    /// The other names of its model, which the shard must have too.
+    pub(crate) other_names: &'a OtherNames,
+    pub(crate) user: Option<&'a UserId>,
+    pub(crate) amounts: Amounts,
+    /// The least that it accepts. It needs the whole amount of a unit that is absent here.
+    pub(crate) minimum: Amounts,
 }
 
 /// An admitted run.

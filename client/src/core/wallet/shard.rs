@@ -9,6 +9,9 @@ use super::run::{NamedRun, OpenRun, RunEnd, RunRefusal, RunState, used_amounts};
 use super::{Columns, ShardEnd, Terms, WalletRefusal};
 use crate::limits::{RUNS_NAMED_MAX, SHARD_EARLY_MS, SHARD_HOLD_MS};
 
+/// A shortened request holds one such part beyond its minimum, so that several can run at once.
+const PARTS_PER_SHARD: u64 = 10;
+
 #[derive(Clone, Debug)]
 pub(super) struct Shard {
     pub(super) terms: Terms,
@@ -64,6 +67,24 @@ impl Shard {
 
     fn is_over(&self, now_ms: u64) -> bool {
         now_ms >= self.ends_at_ms
+    }
+
+    /// What a request holds if it accepts a `minimum`: that minimum and a part of the shard. This part does not depend on what is
+    /// left, as long as it fits. So an agent's maximum stays the same from turn to turn, and its prompt stays cached.
+    pub(super) fn shorten(&self, user: Option<&UserId>, mut amounts: Amounts, minimum: &Amounts) -> Amounts {
+        for (unit, least) in minimum.iter() {
+            let Some(wanted) = amounts.get(unit) else { continue };
+            let index = unit as usize;
+            let mut left = self.columns[index].available.saturating_sub(self.aside[index]);
+            if let Some((user, most)) = user.zip(self.terms.per_user_max.get(unit)) {
+                let had = self.users.get(user).map_or(0, |had| had[index]);
+                left = left.min(u128::from(most).saturating_sub(had));
+            }
+            let usual = least.saturating_add(self.terms.allocated.get(unit).unwrap_or(0) / PARTS_PER_SHARD);
+            let fitting = usual.min(u64::try_from(left).unwrap_or(u64::MAX)).max(least);
+            amounts.set(unit, Some(fitting.min(wanted)));
+        }
+        amounts
     }
 
     /// Why the shard refuses a request, if it does.

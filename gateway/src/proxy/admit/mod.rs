@@ -6,6 +6,7 @@ mod degrade;
 pub(super) mod likely;
 pub(super) mod models;
 mod output_max;
+mod permits;
 pub(super) mod quota;
 mod rates;
 mod refresh;

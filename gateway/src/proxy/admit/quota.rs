@@ -22,6 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::RoutedRequest;
 use super::likely::TokenHold;
+use super::permits::try_take_permit;
 use crate::answer::ErrorAnswer;
 use crate::forecast::{QuotaLimit, QuotaTarget, TokenForecast};
 use crate::proxy::request::parsed::ParsedRequest;
@@ -110,7 +111,7 @@ impl QuotaRequest {
         if self.is_background || self.list_weights(candidate).is_empty() {
             return None;
         }
-        self.services.likely_permits.try_take(&self.request)
+        try_take_permit(&self.services, &self.policy, &self.request, &self.forecast, candidate)
     }
 
     fn list_weights(&self, candidate: &Candidate) -> Vec<TokenWeights> {

@@ -14,7 +14,7 @@ use crate::proxy::request::parsed::ParsedRequest;
 /// What a request needs of its rates.
 pub(crate) struct RateRequest {
     weights: Vec<TokenWeights>,
-    forecast: TokenForecast,
+    pub(super) forecast: TokenForecast,
 }
 
 /// What one reserve asks of the rates.

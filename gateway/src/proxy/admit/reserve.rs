@@ -17,6 +17,7 @@ use holdfast_proto::ledger::plan::{Price, Route};
 
 use super::debt::admit_despite_debt;
 use super::likely::TokenHold;
+use super::permits::{note_overrides, try_take_permit};
 use super::quota::{QuotaRequest, explain_quota_refusal, limits_on};
 use super::rates::RateRequest;
 use super::{RoutedRequest, shorten};
@@ -203,7 +204,9 @@ impl RoutedRequest {
         let quota = quota.as_ref().filter(|quota| quota.counts_at(candidate));
         // A permit is kept only if the ledger admits the request, so waiting requests use none up.
         let permit = self.likely_permit.take().or_else(|| match rates {
-            Some(_) => services.likely_permits.try_take(request),
+            Some(rates) => {
+                try_take_permit(services, &self.incoming.policy, request, &rates.forecast, candidate)
+            }
             None => quota?.try_take_permit(candidate),
         });
         let rate_amount = rates.as_ref().map(|rates| rates.compute_amount(permit.is_some()));
@@ -234,6 +237,7 @@ impl RoutedRequest {
             owner: Owner::Process { key: key.as_ref() },
             // A batch runs too long to be admitted without the ledger, whether on an emergency shard or uncounted.
             without_ledger: if is_batch { OutageFallback::Never } else { OutageFallback::default() },
+            may_shorten_on_shard: true,
             may_pass_refusal: true,
             waiter: self.waiter.as_ref(),
             ..AdmitOptions::default()
@@ -244,6 +248,9 @@ impl RoutedRequest {
                 let requested = rates.as_ref().zip(rate_amount);
                 let rate_hold =
                     requested.and_then(|(rates, amount)| rates.find_hold(request, &grant, amount));
+                if rate_hold.is_some() {
+                    note_overrides(services, request, &grant);
+                }
                 self.likely_permit = permit.filter(|_| rate_hold.is_some() || has_next_attempt);
                 self.note_admission(candidate, grant.backing.id().filter(|_| has_next_attempt));
                 return Ok((grant, rate_hold));

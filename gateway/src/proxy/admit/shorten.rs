@@ -44,7 +44,7 @@ impl AdmittedRequest {
     /// If fewer tokens were granted than the request asks for, shortens the completion to them, and returns them.
     pub(crate) fn shorten_to_grant(&mut self) -> Result<Option<u64>, ErrorAnswer> {
         let GroupRequest { request, parsed, price, .. } = &mut self.own;
-        let granted = self.grant.reserved().filter(|_| !request.minimum.is_empty());
+        let granted = self.grant.granted().filter(|_| !request.minimum.is_empty());
         let most = granted.and_then(|granted| parsed.granted_completion_tokens(granted, price.as_deref()));
         let Some((most, body)) = most.zip(parsed.body.as_mut()) else { return Ok(None) };
         bound_completion(parsed.form, body, most)?;

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
+use holdfast_client::Unit;
 use holdfast_client::admission::engine::Execution;
-use holdfast_client::{Slot, Unit};
 use tracing::Span;
 
 use super::health::record_health;
@@ -12,12 +12,13 @@ use super::lists::{answer_with_list, is_own_list};
 use super::payer::Payer;
 use super::permit::AttemptPermit;
 use super::round::{FailedAttempt, Round};
-use super::sent_body::{fit_completion, take_prices};
+use super::sent_body::fit_to_candidate;
 use crate::proxy::admit::RoutedRequest;
 use crate::proxy::relay::attempt::{AttemptPosition, Relay};
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
 use crate::proxy::relay::outgoing::{AddedFields, UpstreamBody};
 use crate::proxy::relay::reply::{ReplyTail, RequestOutcome, ResponseSender};
+use crate::proxy::usage::stream_charge::StreamCharge;
 use crate::proxy::usage::tally::UsageTally;
 use crate::spans;
 use crate::upstream::candidates::Candidate;
@@ -53,7 +54,9 @@ pub(super) async fn attempt(
             return Attempt::Answered(Box::pin(answer_with_list(routed, round, permit, caller)).await);
         }
     }
-    let result = send(routed, history, payer, round, &permit.candidate, permit.slot, caller).await;
+    fit_to_candidate(routed, round, &permit.candidate);
+    let result = send(routed, history, payer, round, execution, &permit.candidate, caller).await;
+    permit.slot.finish(result.ending.actual.get(Unit::Tokens).unwrap_or(round.turn.cost).max(1));
     if let Some(quota) = permit.quota
         && result.was_sent()
     {
@@ -71,8 +74,8 @@ async fn send(
     history: &mut History,
     payer: &Payer,
     round: &mut Round,
+    execution: &Execution,
     candidate: &Candidate,
-    slot: Slot,
     caller: ResponseSender,
 ) -> AttemptResult {
     let upstream = &candidate.upstream;
@@ -85,15 +88,14 @@ async fn send(
             request.record("holdfast.asked_model", round.group.fallback().map(|_| routed.incoming.model()));
         });
     }
-    take_prices(routed, round, candidate);
-    fit_completion(routed, round, candidate);
-    if round.may_use_less_than_held {
-        round.tally.below_hold =
-            round.tally.find_below_hold(&round.parsed, round.tally.price.as_deref(), &round.tally.prices);
-    }
+    let usual_completion = routed.services().config.requests.completion_tokens;
+    let stream_charge = StreamCharge::begin(&round.parsed, &round.tally, usual_completion);
     let is_free = routed.is_free;
     let mut relay = open_relay(routed, payer, round, candidate);
-    let mut result = send_adapted(&mut relay, upstream, caller).await;
+    let mut result = match &stream_charge {
+        Some(charge) => Box::pin(send_stream(&mut relay, upstream, caller, execution, charge)).await,
+        None => send_adapted(&mut relay, upstream, caller).await,
+    };
     // Many working upstreams lack the free paths, and many failing ones still serve them.
     if !is_free {
         record_health(&relay, upstream, &result, began);
@@ -104,8 +106,13 @@ async fn send(
     // The attempt has only said that its usage is unknown.
     if result.ending.estimated && result.ending.actual.is_empty() {
         result.ending = round.tally.record_sent_request();
+        // An answer that the gateway cannot read may have any size.
+        if let Some(charge) = stream_charge
+            && result.outcome != Outcome::Answered
+        {
+            result.ending.actual = charge.compute();
+        }
     }
-    slot.finish(result.ending.actual.get(Unit::Tokens).unwrap_or(round.turn.cost).max(1));
     if let Some(name) = upstream.label() {
         routed.services().metrics.count_attempt(name, result.outcome.label());
     }
@@ -150,6 +157,24 @@ fn open_relay<'a>(
         unreported: 0,
         stored: round.stored.as_deref_mut(),
         tally: &mut round.tally,
+    }
+}
+
+/// As [`send_adapted`]. Meanwhile the journal has what the stream pays if this gateway crashes.
+async fn send_stream(
+    relay: &mut Relay<'_>,
+    upstream: &Upstream,
+    caller: ResponseSender,
+    execution: &Execution,
+    charge: &StreamCharge,
+) -> AttemptResult {
+    let admission = &relay.services.admission;
+    let write = |amounts| execution.write_provisional_end(admission, amounts);
+    write(charge.compute()).await;
+    tokio::select! {
+        biased;
+        result = send_adapted(relay, upstream, caller) => result,
+        never = charge.write_each_minute(write) => match never {},
     }
 }
 

@@ -59,6 +59,10 @@ impl Payer {
     ) {
         self.release(routed, history).await;
         round.body = UpstreamBody::default();
+        if round.parsed.streams {
+            // The journal may have a higher amount, from before the last attempt.
+            execution.write_provisional_end(&routed.services().admission, round.ending.actual).await;
+        }
         let renewal = if let Execution::ByLedger(running) = &execution {
             Some(routed.services().spawn_renewal(running, None))
         } else {

@@ -13,8 +13,17 @@ use crate::proxy::request::prices::Prices;
 use crate::proxy::usage::trail::Mark;
 use crate::upstream::candidates::Candidate;
 
+pub(super) fn fit_to_candidate(routed: &RoutedRequest, round: &mut Round, candidate: &Candidate) {
+    take_prices(routed, round, candidate);
+    fit_completion(routed, round, candidate);
+    if round.may_use_less_than_held {
+        round.tally.below_hold =
+            round.tally.find_below_hold(&round.parsed, round.tally.price.as_deref(), &round.tally.prices);
+    }
+}
+
 /// Takes the models that this candidate has for the request, with their prices.
-pub(super) fn take_prices(routed: &RoutedRequest, round: &mut Round, candidate: &Candidate) {
+fn take_prices(routed: &RoutedRequest, round: &mut Round, candidate: &Candidate) {
     // A batch has the models of its lines.
     if round.group.name.is_none() {
         return;
@@ -33,7 +42,7 @@ pub(super) fn take_prices(routed: &RoutedRequest, round: &mut Round, candidate: 
 }
 
 /// Gives the body the maximum that this candidate accepts, and the attempt the estimate of that body.
-pub(super) fn fit_completion(routed: &RoutedRequest, round: &mut Round, candidate: &Candidate) {
+fn fit_completion(routed: &RoutedRequest, round: &mut Round, candidate: &Candidate) {
     let form = round.parsed.form;
     if form.bound_fields().is_empty() {
         return;

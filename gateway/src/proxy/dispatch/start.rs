@@ -90,7 +90,7 @@ pub(super) async fn start(
     }
 
     // Start the reservation.
-    let held = admitted.grant.reserved().unwrap_or(request.amounts);
+    let held = admitted.grant.granted().unwrap_or(request.amounts);
     let begun = begin(routed.services(), &routed.incoming, &request, admitted.grant).await;
     let (mut execution, key_claim) = match begun {
         Ok(begun) => begun,

@@ -1,7 +1,7 @@
 //! Makes one attempt at one upstream: sends the request, and judges the response.
 //!
 //! An `OperationEnd` says what the attempt costs: `unused()` costs nothing, and `guessed(Amounts::NONE)` says that
-//! the usage is unknown. `Dispatch::send` then charges the request that was sent.
+//! the usage is unknown. `dispatch/attempt.rs` then decides the charge.
 //!
 //! Steps that only some requests take are boxed. Otherwise the task of each request would have room for all of them.
 

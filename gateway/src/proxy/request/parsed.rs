@@ -12,7 +12,7 @@ use super::owner::Owner;
 use super::prices::Prices;
 use crate::answer::{ErrorAnswer, refuse_key_as_model};
 use crate::llm::{
-    Body, Estimate, Form, Media, Multipart, OVERRIDING_BOUND, RequestExtras, bound_of, estimate,
+    Body, Estimate, Form, Media, Multipart, OVERRIDING_BOUND, PromptTraits, RequestExtras, bound_of, estimate,
 };
 
 /// What a request asks for.
@@ -236,6 +236,23 @@ impl ParsedRequest {
         prices.pricing("", price).max_cost(&used)
     }
 
+    /// The cost by which the request is shortened, as a function of its completion's length.
+    ///
+    /// The estimate of a prompt is about a third too high, which can cross the threshold of a price for long prompts. So a conversation
+    /// that accepts a shorter answer counts with the price for its likely size.
+    fn make_shortened_cost(&self, price: &Price) -> impl Fn(u64) -> u64 {
+        let likely_prompt = self.estimate.prompt / 4 * 3;
+        let is_conversation = |body: &Body| PromptTraits::from_body(self.form, body).has_earlier_answer;
+        let lower = (self.least.is_some()
+            && self.prices.has_threshold_in(price, likely_prompt..self.estimate.prompt)
+            && self.body.as_ref().is_some_and(is_conversation))
+        .then(|| self.prices.remove_thresholds_from(price, likely_prompt));
+        move |completion| {
+            let lower_cost = lower.as_ref().map(|(price, prices)| self.cost_with(price, prices, completion));
+            self.cost(price, completion).min(lower_cost.unwrap_or(u64::MAX))
+        }
+    }
+
     /// The amounts that the request would reserve for one candidate alone. `price` is that of its model, and `prices` has those of its
     /// further models. Empty if `price` has nothing for the request's medium.
     pub(crate) fn amounts_at(&self, price: Option<&Price>, prices: &Prices) -> Amounts {
@@ -265,7 +282,7 @@ impl ParsedRequest {
         let completion = least.saturating_mul(self.estimate.choices).min(self.estimate.completion);
         let tokens = self.estimate.prompt.saturating_add(completion).max(1);
         let mut minimum = Amounts::NONE.with(Unit::Tokens, tokens);
-        minimum.set(Unit::Micros, price.map(|price| self.cost(price, completion)));
+        minimum.set(Unit::Micros, price.map(|price| self.make_shortened_cost(price)(completion)));
         minimum
     }
 
@@ -275,11 +292,12 @@ impl ParsedRequest {
         let by_tokens = granted.get(Unit::Tokens).map_or(completion, |tokens| tokens.saturating_sub(prompt));
         let by_money = granted.get(Unit::Micros).zip(price).map_or(completion, |(micros, price)| {
             // Searches for the largest completion that the money pays for; the cost grows with its length.
+            let compute_cost = self.make_shortened_cost(price);
             let mut fits = 0;
             let mut too_many = by_tokens.saturating_add(1);
             while too_many - fits > 1 {
                 let middle = fits + (too_many - fits) / 2;
-                let cost = self.cost(price, middle);
+                let cost = compute_cost(middle);
                 *(if cost <= micros { &mut fits } else { &mut too_many }) = middle;
             }
             fits

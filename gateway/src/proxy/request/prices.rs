@@ -1,5 +1,6 @@
 //! The prices that one request may have: those of all its models, found before it runs.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
@@ -58,6 +59,27 @@ impl Prices {
             ResolvedModel { source: PriceSource::Spelling, listed: Some(_), .. } => SET_PRICE_OF_SPELLING,
             _ => SET_PRICE,
         })
+    }
+
+    /// Whether a model of the request gets another price at one of these sizes of the prompt. `own` is the price of its own model.
+    pub(crate) fn has_threshold_in(&self, own: &Price, tokens: Range<u64>) -> bool {
+        let models = std::iter::once(own).chain(self.others.iter().map(|(_, price)| &**price));
+        let mut tables = models.flat_map(|price| std::iter::once(price).chain(price.tables.values()));
+        tables.any(|table| table.above.range(tokens.clone()).next().is_some())
+    }
+
+    /// `own` and these prices, without those that begin above so many tokens of the prompt.
+    pub(crate) fn remove_thresholds_from(&self, own: &Price, tokens: u64) -> (Price, Prices) {
+        let lower = |price: &Price| {
+            let mut price = price.clone();
+            price.above.retain(|threshold, _| *threshold < tokens);
+            for table in price.tables.values_mut() {
+                table.above.retain(|threshold, _| *threshold < tokens);
+            }
+            price
+        };
+        let others = self.others.iter().map(|(model, price)| (model.clone(), Arc::new(lower(price))));
+        (lower(own), Prices { others: others.collect(), ..self.clone() })
     }
 
     pub(crate) fn currency(&self) -> Option<&str> {

@@ -3,5 +3,6 @@
 pub(super) mod batch_hold;
 pub(super) mod hold;
 mod media;
+pub(super) mod stream_charge;
 pub(super) mod tally;
 pub(super) mod trail;

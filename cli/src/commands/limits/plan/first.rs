@@ -32,7 +32,7 @@ fn downgrade_plan(rules_version: u32) -> String {
     let mut text = parts.next().unwrap_or_default().to_owned();
     text.extend(parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit())));
     if rules_version < WAITING {
-        text = text.replace("    wait_max: 30s\n", "");
+        text = text.replace("    wait_max: 30s\n", "").replace(", wait_max: 30s", "");
     }
     text
 }

@@ -9,6 +9,7 @@ use crate::admission::engine::journal::JournalError;
 use crate::admission::engine::link::outage::Outage;
 use crate::admission::engine::operations::{OperationStartError, RunningOperation};
 use crate::admission::engine::policy::NamedRequest;
+use crate::admission::engine::reports::details::describe_lost_end;
 use crate::admission::engine::reports::runs::OpenRun;
 use crate::admission::engine::shards::{ShardRun, ShardStartError};
 use crate::admission::engine::tools::spans;
@@ -150,6 +151,15 @@ impl Execution {
             Execution::Uncounted(None) => {}
         }
         true
+    }
+
+    /// Writes to the journal what the request pays if the gateway crashes. An absent unit stands for the whole hold. Without the
+    /// ledger, a crash always costs the hold.
+    pub async fn write_provisional_end(&self, admission: &Admission, amounts: Amounts) {
+        if let Execution::ByLedger(running) = self {
+            let details = admission.make_details(describe_lost_end());
+            admission.operations.write_provisional_end(running, amounts, details).await;
+        }
     }
 
     /// Sets the amount that its end books on rates. Call it only if its reserve had `rate_tokens`. Shards and uncounted requests

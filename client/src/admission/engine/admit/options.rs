@@ -21,6 +21,8 @@ pub struct AdmitOptions<'a> {
     pub may_start: bool,
     pub owner: Owner<'a>,
     pub without_ledger: OutageFallback,
+    /// Whether a shard may grant less than the request asks for, down to its minimum. The entry point then shortens the request.
+    pub may_shorten_on_shard: bool,
     /// Set if the deadline is so short that a late answer is no outage. The detector then finds real outages.
     pub detector: Option<&'a dyn OutageDetector>,
     /// Whether the entry point may let a refused request pass. The admission then counts no refusal, and the entry

@@ -157,6 +157,14 @@ impl Grant {
         }
     }
 
+    /// The amounts that the ledger or a shard holds for the request.
+    pub fn granted(&self) -> Option<Amounts> {
+        match &self.backing {
+            Backing::Shard(run, _) => Some(run.request().amounts),
+            _ => self.reserved(),
+        }
+    }
+
     /// The quota rows in the ledger's answer.
     pub fn quota(&self) -> &[QuotaLine] {
         self.backing.quota()

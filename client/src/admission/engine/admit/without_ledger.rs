@@ -43,7 +43,7 @@ impl Admission {
             _ => Outage::other("the ledger is busy"),
         };
         if decision == Decision::UseShard {
-            return match self.shards.admit(request, labels, policy) {
+            return match self.shards.admit(request, labels, policy, options.may_shorten_on_shard) {
                 Ok(run) => Ok(Backing::Shard(Box::new(run), outage)),
                 Err(no_shard) => {
                     Err(Refusal::Unavailable(Outage { why: format!("{}; {no_shard}", outage.why), ..outage }))

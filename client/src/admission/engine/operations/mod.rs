@@ -205,6 +205,20 @@ impl Operations {
         ended.map_err(|_| self.tasks.spawn(ending)).ok()?
     }
 
+    /// Writes an estimate as the end of an operation that goes on running. The reconciler books it after a crash. Otherwise the real
+    /// end replaces it.
+    pub(crate) async fn write_provisional_end(
+        &self,
+        running: &RunningOperation,
+        amounts: Amounts,
+        details: Details,
+    ) {
+        let ended = Some(OperationEnd::guessed(amounts).into());
+        let record = Record { ended, details, ..running.entry.record.clone() };
+        // If the journal fails, the gateway stops.
+        let _ = self.journal.put(running.id(), &record).await;
+    }
+
     /// Renews the usage deadline of a running operation until the future is dropped.
     pub async fn renew(&self, id: ReservationId, deadline_ms: u64) -> std::convert::Infallible {
         let pause = Duration::from_millis(deadline_ms) / RENEWALS_PER_DEADLINE;

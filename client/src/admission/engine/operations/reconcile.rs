@@ -15,7 +15,7 @@ use super::Operations;
 use super::background::is_forgotten;
 use super::record::Record;
 use crate::admission::engine::limits::{RECONCILE_AT_ONCE_MAX, RECONCILE_INTERVAL, UNKNOWN_RETRY_MAX};
-use crate::admission::engine::reports::details::{mark_lost, strip_tokens_and_prices};
+use crate::admission::engine::reports::details::{is_marked_lost, mark_lost, strip_tokens_and_prices};
 use crate::admission::engine::reports::is_unsupported;
 use crate::admission::engine::tools::clock::unix_ms;
 use crate::core::{OperationEnd, Reconcile, ReconcileStep, Reconciled};
@@ -98,6 +98,14 @@ impl Operations {
             return result;
         }
 
+        // A receipt replaces a provisional end. One that may come late does so as a correction.
+        if record.ended.is_some_and(|ended| ended.estimated)
+            && !self.receipts.comes_late()
+            && is_marked_lost(&record.details)
+            && let Some(used) = self.receipts.receipt(&record.operation).await
+        {
+            record.ended = Some(OperationEnd::used(used).into());
+        }
         if record.ended.is_none() && record.background.is_none() {
             record.details = mark_lost(&self.client_for_record(record).details);
         }

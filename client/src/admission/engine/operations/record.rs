@@ -32,7 +32,7 @@ pub(super) struct Record {
     pub(super) operation: String,
     /// The wall clock when the first record of the operation was written, ms.
     pub(super) began_ms: u64,
-    /// How the operation ended. `None`: it was running when this was written.
+    /// How the operation ended, or what it pays if the gateway crashes. `None`: it was running, and then pays its hold.
     pub(super) ended: Option<StoredEnd>,
     /// The data needed to poll a background operation after a restart. Set only while the operation runs.
     pub(super) background: Option<Vec<u8>>,

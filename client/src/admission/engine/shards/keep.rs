@@ -155,6 +155,8 @@ impl Shards {
             self.request_shards(registration, shard_requests, &new_ids, &policy).await;
         }
         self.count_usable();
+        let missing = self.lock_state().keeper.count_missing_shards(now_ms);
+        self.metrics.shards_missing.set(missing as i64);
         if should_share {
             self.claim(&mut registration.sharing, &registration.secret, &policy).await;
         }

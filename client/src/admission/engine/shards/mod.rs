@@ -44,7 +44,7 @@ use crate::admission::engine::metrics::AdmissionMetrics;
 use crate::admission::engine::policy::{LatestPolicy, NamedRequest, Policy};
 use crate::admission::engine::settings::AdmissionSettings;
 use crate::core::keeper::{Keeper, ShardCaps, ShardPlan};
-use crate::core::wallet::{ShardFigures, ShardState, Wallet};
+use crate::core::wallet::{RunRequest, ShardFigures, ShardState, Wallet};
 use crate::{Amounts, Client, SentLabels, Unit, v1};
 
 /// The shards of one gateway.
@@ -142,7 +142,7 @@ impl Shards {
             if !state.keeper.has_route(route) {
                 state.keeper.add_routes(make_shard_plan([route], policy));
             }
-            state.keeper.count_request(&named, &request.amounts_asked(), now_ms);
+            state.keeper.count_request(&named, &request.amounts_asked(), &request.minimum, now_ms);
         }
     }
 
@@ -159,7 +159,8 @@ impl Shards {
         self.with_wallet(|wallet, now_ms| wallet.shards(now_ms).any(has_capacity)).unwrap_or(false)
     }
 
-    /// Admits a request from a shard while the ledger does not answer.
+    /// Admits a request from a shard while the ledger does not answer. With `may_shorten`, the run may hold less than the request
+    /// asks for, down to its minimum.
     ///
     /// # Errors
     /// Says why the request was not admitted.
@@ -168,26 +169,29 @@ impl Shards {
         request: &NamedRequest,
         labels: &SentLabels,
         policy: &Policy,
+        may_shorten: bool,
     ) -> Result<ShardRun, String> {
         let named = policy.name_shard_subject(request);
         let now_ms = self.clock.now_ms();
         let mut state = self.lock_state();
         let ShardsState { wallet, keeper, sources, .. } = &mut *state;
         let wallet = wallet.as_mut().ok_or("this gateway has no emergency shards yet")?;
-        match wallet.admit_named(
-            &named.subject,
-            &named.other_names,
-            request.user.as_ref(),
-            request.amounts_asked(),
-            now_ms,
-            |id| !sources.is_outdated(id, policy),
-        ) {
-            Ok(run) => {
+        let run_request = RunRequest {
+            subject: &named.subject,
+            other_names: &named.other_names,
+            user: request.user.as_ref(),
+            amounts: request.amounts_asked(),
+            minimum: if may_shorten { request.minimum } else { Amounts::NONE },
+        };
+        match wallet.admit_request(run_request, now_ms, |id| !sources.is_outdated(id, policy)) {
+            Ok((run, held)) => {
                 keeper.used(&named.subject, run.id.shard);
-                keeper.count_request(&named, &request.amounts_asked(), now_ms);
+                keeper.count_request(&named, &request.amounts_asked(), &request.minimum, now_ms);
                 drop(state);
                 self.metrics.shard_admissions.inc();
-                Ok(ShardRun::new(Arc::clone(self), run, request.clone(), labels.clone(), named.subject))
+                let mut request = request.clone();
+                request.amounts = request.amounts.capped_at(&held);
+                Ok(ShardRun::new(Arc::clone(self), run, request, labels.clone(), named.subject))
             }
             Err(refusal) => {
                 drop(state);

@@ -82,6 +82,7 @@ impl ShardRun {
         self.run.id.shard
     }
 
+    /// The request, with the amounts that the shard has granted.
     pub fn request(&self) -> &NamedRequest {
         &self.request
     }

@@ -42,8 +42,8 @@ const TENANTS_MAX: usize = 8;
 const KEYS_MAX: u32 = 20;
 const MODELS_MAX: usize = 3;
 
-/// A budget that has refused a real request still counts as blocking while at least this part of it is used, in parts
-/// per million.
+/// A budget that has refused a real request still counts as blocking after a change, while at least this part of it is used. In
+/// parts per million.
 const NEARLY_FULL_PPM: u64 = 950_000;
 
 /// The value of a required label that the question leaves open.
@@ -187,6 +187,13 @@ async fn select_identities(
     let best = identities.iter().map(rank).max();
     identities.retain(|identity| Some(rank(identity)) == best);
     Ok(identities)
+}
+
+/// Whether a budget has got a new amount, a boost or a new period since it has refused a request.
+fn may_have_grown(budget: &v1::QuotaLine, refusal: &v1::UsageRow) -> bool {
+    budget.generation > refusal.generation
+        || !budget.boosts.is_empty()
+        || budget.epoch_start_ms.is_some_and(|start_ms| start_ms > refusal.at_ms)
 }
 
 impl Block {
@@ -364,11 +371,13 @@ impl StandingChecker<'_> {
         let model = row.model.parse::<ModelName>().ok();
         let mut answer = self.explain(identity, model.clone(), USUAL_TOKENS).await?;
         let mut quotas = answer.limits.iter().filter_map(|limit| limit.quota.as_ref());
-        let quota = quotas.find(|quota| quota.limit_id == row.limit && quota.ratio_ppm >= NEARLY_FULL_PPM);
+        let quota = quotas.find(|quota| {
+            quota.limit_id == row.limit && (quota.ratio_ppm >= NEARLY_FULL_PPM || !may_have_grown(quota, row))
+        });
         let Some(budget) = self.limit(&row.limit).filter(|limit| limit.shape.calendar().is_some()) else {
             return Ok(None);
         };
-        // If the budget is nearly full, ask for one more than is left, to get its refusal. A limit on requests needs no
+        // If the budget has no new room, ask for one more than is left, to get its refusal. A limit on requests needs no
         // such test, since every request counts as 1.
         if let Some(rest) = quota.and_then(|quota| quota.remaining)
             && budget.unit != Unit::Requests
