@@ -466,6 +466,36 @@ fn doctor_names_a_provider_quota_that_matches_no_upstream() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn doctor_names_a_tenant_that_gets_no_shard() {
+    let home = Home::new();
+    let _up = home.start(home.up("sk"));
+    let key = home.key();
+    // One request does not fit the route's maximum, then it fits, and then it does not fit half of the rate.
+    for (per_gateway, rate, is_missing) in
+        [(900, 90_000, true), (90_000, 90_000, false), (90_000, 1_500, true)]
+    {
+        let plan = home.folder.path().join("plan.yaml");
+        let emergency = format!(
+            "{{ per_gateway_max: {{ tokens: {per_gateway} }}, total_max: {{ tokens: 90000 }}, ttl: 30s }}"
+        );
+        let text = format!(
+            "schema: admissionBudget.v1\nroutes: [{{ name: all, match: {{ route: '*' }}, on_unavailable: shard, emergency: {emergency} }}]\n\
+             limits:\n  r{rate}: {{ scope: tenant, unit: tokens, bucket: {{ amount: {rate}, per: 1s }} }}\n"
+        );
+        std::fs::write(&plan, text).unwrap();
+        home.ask(&["plan", "apply", plan.to_str().unwrap(), "--force"]).document();
+        let chat = json!({"model": "gpt-5-mini", "max_tokens": 1_000, "messages": [{"role": "user", "content": "Hi"}]});
+        eventually("doctor has seen the shards", || {
+            home.post("/v1/chat/completions", &key, &chat);
+            let report = home.ask(&["doctor"]).stdout;
+            let is_named = report.contains(r#"Tenants without a shard: \"web\"."#);
+            (is_named == is_missing).then_some(()).ok_or(report)
+        });
+    }
+}
+
+#[test]
 fn prompts_for_a_model_of_ones_own_reach_no_outside_provider() {
     let home = Home::new();
     let own = Provider::start();

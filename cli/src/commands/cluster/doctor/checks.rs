@@ -212,6 +212,7 @@ fn check_gateways(observed: &Observations, findings: &mut Findings) {
             );
         }
     }
+    super::shards::check(observed, findings);
 }
 
 fn check_metrics(observed: &Observations, findings: &mut Findings) {

@@ -9,6 +9,7 @@ mod models;
 mod names;
 mod page;
 mod record;
+mod shards;
 pub(in crate::commands) mod sources;
 mod upstreams;
 
@@ -41,6 +42,7 @@ struct Observations {
     gateways: Vec<Source>,
     /// Capacity that gateways got in advance, and whose usage they have not reported.
     unreported_shards: Outcome<Vec<holdfast_client::v1::ShardEntry>>,
+    tenants_without_shard: Outcome<std::collections::BTreeSet<String>>,
     /// User names that still have capital letters, although `access.lower_case_users` is on.
     capitals: Outcome<names::NamesWithCapitals>,
     /// Freezes and overrides that spell a model differently from the plan's prices.
@@ -63,6 +65,7 @@ pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
         tokio::join!(reader.read_nodes(&call), reader.read_gateways(&args.gateways, &programs.all.gateways));
     let own_certificate = settings.certificates()?.and_then(|own| own.notice());
     let unreported_shards = record::list_unreported_shards(settings).await;
+    let tenants_without_shard = shards::list_tenants_without_shard(settings, &gateways).await;
     let capitals = names::find_names_with_capitals(settings, &nodes).await;
     let spelt_subjects = models::find_unlisted_model_subjects(settings).await;
     let full_balances = upstreams::find_full_balances(settings).await;
@@ -72,6 +75,7 @@ pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
         nodes,
         gateways,
         unreported_shards,
+        tenants_without_shard,
         capitals,
         spelt_subjects,
         full_balances,

@@ -1,0 +1,94 @@
+//! Finds tenants that get no emergency shard, and so would be refused in an outage.
+//!
+//! A gateway's metrics only count them, since its metrics need no credential. The usage record and the list of shards give the names.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::usage::is;
+use holdfast_client::{CallError, Client, v1};
+use holdfast_ledger::plan::{OnUnavailable, Plan};
+
+use super::Observations;
+use super::findings::Findings;
+use super::findings::Level::{Unchecked, Warning};
+use super::sources::Source;
+use crate::calls;
+use crate::failure::Outcome;
+use crate::settings::Settings;
+
+const MISSING: &str = "holdfast_gateway_shards_missing";
+
+const TENANTS_SHOWN_MAX: usize = 5;
+
+const ADVICE: &str = "The gateway's log names a limit that refuses a shard. Otherwise raise the route's `per_gateway_max`: it must hold \
+                      one request of each tenant. See docs/concepts/emergency.md.";
+
+/// The tenants that have recently used a route with shards at a gateway that has no shard for them. Empty if no gateway lacks one.
+pub async fn list_tenants_without_shard(
+    settings: &Settings,
+    gateways: &[Source],
+) -> Outcome<BTreeSet<String>> {
+    if count_missing(gateways) == 0 {
+        return Ok(BTreeSet::new());
+    }
+    read(&calls::client(settings)?.with_stale_reads()).await.map_err(|error| calls::failure("doctor", error))
+}
+
+fn count_missing(gateways: &[Source]) -> u64 {
+    gateways.iter().filter_map(|gateway| gateway.page()?.value(MISSING)).sum::<f64>() as u64
+}
+
+async fn read(client: &Client) -> Result<BTreeSet<String>, CallError> {
+    let Ok(plan) = Plan::parse(&client.plan(None).await?.document) else { return Ok(BTreeSet::new()) };
+    let mut lacking = BTreeSet::new();
+    for route in plan.routes.iter().filter(|route| route.on_unavailable == OnUnavailable::Shard) {
+        let ttl_ms = route.emergency.as_ref().map_or(0, |emergency| emergency.ttl_ms);
+        let selection = v1::UsageSelection {
+            from_ms: client.ledger_ms().saturating_sub(ttl_ms),
+            filters: vec![is("route", [route.name.as_str()]), is("kind", ["settlement", "estimate"])],
+            ..Default::default()
+        };
+        let by = vec!["gateway".to_owned(), "tenant".to_owned()];
+        let request = v1::UsageReportRequest { selection: Some(selection), by, ..Default::default() };
+        for line in client.usage_report(request, |_, _| {}).await?.lines {
+            // A program that calls the ledger itself has no gateway.
+            if let Ok([gateway, tenant]) = <[String; 2]>::try_from(line.values)
+                && !gateway.is_empty()
+            {
+                lacking.insert((gateway, tenant, route.name.to_string()));
+            }
+        }
+    }
+    let mut after = None;
+    loop {
+        let page = client.shards(v1::ListShardsRequest { stale: true, after, ..Default::default() }).await?;
+        after = if page.more { page.shards.last().map(|last| last.id.clone()) } else { None };
+        for shard in page.shards.into_iter().filter(|shard| shard.state() == v1::ShardState::Issued) {
+            lacking.remove(&(shard.holder, shard.subject.unwrap_or_default().tenant, shard.route));
+        }
+        if after.is_none() {
+            return Ok(lacking.into_iter().map(|(_, tenant, _)| tenant).collect());
+        }
+    }
+}
+
+pub fn check(observed: &Observations, findings: &mut Findings) {
+    let missing = count_missing(&observed.gateways);
+    if missing == 0 {
+        return;
+    }
+    let mut text = format!(
+        "Emergency shards that gateways need and do not get: {missing}. In an outage, their requests get 503."
+    );
+    match &observed.tenants_without_shard {
+        Ok(tenants) if tenants.is_empty() => {}
+        Ok(tenants) => {
+            let shown =
+                Vec::from_iter(tenants.iter().take(TENANTS_SHOWN_MAX).map(|name| format!("{name:?}")));
+            let more = if tenants.len() > shown.len() { " and others" } else { "" };
+            text += &format!(" Tenants without a shard: {}{more}.", shown.join(", "));
+        }
+        Err(failure) => findings.add(Unchecked, &failure.problem, "Try `holdfast shard list`."),
+    }
+    findings.add(Warning, text, ADVICE);
+}
