@@ -78,6 +78,13 @@ const OF_CALLS: &[(&str, CallTest)] = &[
             evidence.measure_charge(limit, trace, answer).settled > evidence.bound_weighed_hold(limit, trace)
         })
     }),
+    ("an agent runs under an idle rate or quota", |evidence, trace| {
+        evidence.is_without_faults()
+            && evidence.list_limits(trace).iter().any(|limit| evidence.is_idle(limit, trace))
+    }),
+    ("an agent's stream is lost", |_, trace| {
+        trace.request.streams && trace.request.max_tokens > Some(100_000) && trace.has_row("estimate")
+    }),
     ("a cap refuses", |evidence, trace| is_refused_by(evidence, trace, |kind| kind == LimitKind::Cap)),
     ("a quota refuses", |_, trace| trace.has_code("upstream_busy")),
     ("a route refuses", |_, trace| trace.has_code("invalid_request")),

@@ -77,9 +77,10 @@ impl Setup {
             route["reservation_max"] = json!({"tokens": routes.large_tokens_max});
         }
         if routes.on_unavailable == OnUnavailable::Shard {
+            let tokens = 3_000 * routes.shard_factor.unwrap_or(1);
             route["emergency"] = json!({
-                "per_gateway_max": {"requests": 20, "tokens": 3_000},
-                "total_max": {"requests": 40, "tokens": 6_000},
+                "per_gateway_max": {"requests": 20, "tokens": tokens},
+                "total_max": {"requests": 40, "tokens": 2 * tokens},
             });
         }
         if routes.is_dry_run {

@@ -52,6 +52,7 @@ pub enum Feature {
     Limiter,
     Job,
     EarlierAnswers,
+    Agents,
     // The providers.
     CachedPrompts,
     ProviderErrors,
@@ -149,12 +150,51 @@ const THEMES: [&[Feature]; 4] = {
         ],
     ]
 };
+/// The themes of seeds with coding agents. In the first, nothing fails, so the oracle can tell that a limit is idle.
+const AGENT_THEMES: [&[Feature]; 2] = {
+    use Feature::*;
+    [
+        &[
+            Rates,
+            Quotas,
+            Counts,
+            Waiting,
+            EarlierAnswers,
+            Streams,
+            Messages,
+            Upstreams,
+            MoneyBudgets,
+            Degrading,
+        ],
+        &[
+            Streams,
+            LostAnswers,
+            HangUps,
+            KilledGateway,
+            Fallbacks,
+            MoneyBudgets,
+            Shortening,
+            Shards,
+            CutOff,
+            Responses,
+            EarlierAnswers,
+        ],
+    ]
+};
+/// The share of the seeds that have coding agents.
+const AGENT_SEEDS: f64 = 0.2;
 /// The chance of a feature in its seed's theme.
 const THEME_DENSITY: f64 = 0.7;
 
 impl Feature {
     /// The features of a seed. Most seeds have a theme and few other features, so that one refusal does not hide all others.
     pub fn choose(seed: u64) -> BTreeSet<Feature> {
+        let mut random = make_source(seed, "has agents", 0);
+        if random.random_bool(AGENT_SEEDS) {
+            let theme = AGENT_THEMES[random.random_range(0..AGENT_THEMES.len())];
+            let features = theme.iter().copied().filter(|_| random.random_bool(THEME_DENSITY));
+            return features.chain([Feature::Agents]).collect();
+        }
         let mut random = make_source(seed, "theme", 0);
         let theme = THEMES.get(random.random_range(0..=THEMES.len())).copied().unwrap_or_default();
         let density: f64 = random.random_range(if theme.is_empty() { 0.4..0.8 } else { 0.05..0.4 });
@@ -165,9 +205,10 @@ impl Feature {
         Feature::value_variants().iter().copied().filter(is_on).collect()
     }
 
-    /// Below 1 for a feature under which the oracle can judge less.
+    /// Below 1 for a feature under which the oracle can judge less. Agents have themes of their own.
     fn frequency(self) -> f64 {
         match self {
+            Feature::Agents => 0.0,
             Feature::DryRun => 0.2,
             Feature::CutOff | Feature::Outage | Feature::KilledLeader | Feature::KilledGateway => 0.4,
             Feature::Shards | Feature::OpenRoutes | Feature::NoMaximum => 0.7,

@@ -12,6 +12,8 @@ pub const BYTES_PER_TOKEN: u64 = 4;
 pub const PROGRAM_MICROS_PER_TOKEN: u64 = 7;
 /// How long a program agrees to wait in line. No `wait_max` of a case is longer.
 pub const PROGRAM_WAIT_MS: u64 = 5_000;
+/// A rate or a quota is idle if it has this much to spare for each caller.
+pub const IDLE_TOKENS_PER_CALLER: u64 = 80_000;
 /// The most bytes that a body has beside the text of its prompt.
 const ENVELOPE_BYTES_MAX: u64 = 150;
 

@@ -18,6 +18,9 @@ pub struct Setup {
     /// False in a history from before rules version 15, in which rates and quotas held the same tokens as budgets.
     #[serde(default)]
     pub has_likely_amounts: bool,
+    /// False in a history from before rules version 16, in which a failed stream paid its hold, and holds degraded other requests.
+    #[serde(default)]
+    pub has_expected_cost: bool,
     /// Whether the plan calls tokens credits.
     #[serde(default)]
     pub has_unit_name: bool,
@@ -54,6 +57,9 @@ pub struct Routes {
     pub hold_ttl_ms: u64,
     /// If set, the large model has a route of its own, with this `reservation_max` of tokens.
     pub large_tokens_max: Option<u64>,
+    /// Multiplies the usual tokens of shards.
+    #[serde(default)]
+    pub shard_factor: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -93,9 +93,19 @@ impl Evidence<'_> {
         self.bound_level(limit, trace) > *self.bound_amount(limit).start()
     }
 
+    /// What other calls hold does not count.
     pub fn may_be_nearly_full(&self, limit: &Limit, trace: &Trace<'_>) -> bool {
-        limit.kind == LimitKind::Budget
-            && 100 * self.bound_level(limit, trace) >= DEGRADE_PERCENT * self.bound_amount(limit).start()
+        if limit.kind != LimitKind::Budget {
+            return false;
+        }
+        let level = if self.first_setup().has_expected_cost {
+            let rivals = self.list_rivals(limit, trace).into_iter();
+            let spent: u64 = rivals.map(|rival| self.bound_demand(limit, rival, false)).sum();
+            spent + self.bound_hold(trace, limit.unit)
+        } else {
+            self.bound_level(limit, trace)
+        };
+        100 * level >= DEGRADE_PERCENT * self.bound_amount(limit).start()
     }
 
     /// Whether shards may hold so much of a limit that it matters.

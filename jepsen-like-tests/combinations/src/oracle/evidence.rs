@@ -94,9 +94,7 @@ impl<'a> Evidence<'a> {
     /// Why a limit that is meant for an attempt need not count it.
     pub fn find_exemption(&self, limit: &Limit, trace: &Trace<'_>, attempt: &Attempt) -> Option<Exception> {
         if limit.upstream.is_some() {
-            let faults = self.timeline.list_faults(&trace.span);
-            let has_outage = faults.iter().any(|done| !matches!(done.fault, Fault::KillGateway { .. }));
-            return (has_outage || self.may_meet_slow_ledger(trace)).then_some(exceptions::QUOTA_IN_OUTAGE);
+            return self.may_skip_quota(trace, attempt).then_some(exceptions::QUOTA_IN_OUTAGE);
         }
         let is_per_model = limit.scope == Scope::Model;
         let depends_on_model = limit.model.is_some() || is_per_model;
@@ -117,6 +115,19 @@ impl<'a> Evidence<'a> {
         } else {
             None
         }
+    }
+
+    /// Whether the call's own gateway may have lacked the ledger before the attempt. A request that has waited never skips a quota.
+    fn may_skip_quota(&self, trace: &Trace<'_>, attempt: &Attempt) -> bool {
+        let faults = self.timeline.list_faults(&(trace.call.sent_ms..=attempt.arrived_ms));
+        let has_outage = faults.iter().any(|done| match done.fault {
+            Fault::CutOff { gateway, .. } => gateway == trace.call.gateway,
+            Fault::Outage { .. } | Fault::KillLeader => true,
+            Fault::KillGateway { .. } => false,
+        });
+        let has_waited = trace.find_waited_ms() > Some(0)
+            && trace.find_delivered().is_some_and(|last| last.id == attempt.id);
+        !has_waited && (has_outage || self.may_meet_slow_ledger(trace))
     }
 
     pub fn may_wait(&self, trace: &Trace<'_>) -> bool {

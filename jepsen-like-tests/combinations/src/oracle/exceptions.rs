@@ -8,16 +8,13 @@ pub struct Exception {
     pub words: &'static str,
 }
 
-pub const KILLED_GATEWAY: Exception = Exception {
-    name: "killed_gateway",
-    page: "guides/gateway.md",
-    words: "the gateway is killed or loses power | the held amount, when the gateway restarts",
-};
+pub const KILLED_GATEWAY: Exception =
+    Exception { name: "killed_gateway", page: "guides/gateway.md", words: "or the gateway is killed" };
 
 pub const UNREAD_FAILURE: Exception = Exception {
     name: "unread_failure",
     page: "guides/gateway.md",
-    words: "the held amount, because the provider may have run the request",
+    words: "an estimate, because the provider may have run the request",
 };
 
 /// Also if an earlier upstream may have run it.

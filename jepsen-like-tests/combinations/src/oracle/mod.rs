@@ -12,6 +12,7 @@ mod denials;
 pub mod evidence;
 pub mod exceptions;
 mod failover;
+mod idle;
 mod keys;
 mod money;
 mod names;
@@ -37,10 +38,11 @@ use self::trace::Trace;
 type Check = fn(&Evidence<'_>, &mut Verdict);
 
 /// TESTING.md says what each checker demands.
-pub const CHECKERS: [(&str, Check); 21] = [
+pub const CHECKERS: [(&str, Check); 23] = [
     ("answer_billed", money::check_answers),
     ("failure_free", money::check_free_failures),
     ("estimate_bounded", money::check_estimates),
+    ("fair_stream", money::check_failed_streams),
     ("program_billed", money::check_programs),
     ("row_owner", rows::check_owners),
     ("budget_sum", budgets::check_sums),
@@ -52,6 +54,7 @@ pub const CHECKERS: [(&str, Check); 21] = [
     ("budget_kept", budgets::check_answered_usage),
     ("capacity_kept", capacity::check_caps_and_rates),
     ("true_refusal", refusals::check_refusals),
+    ("idle_limit", idle::check_idle_limits),
     ("true_denial", denials::check_denials),
     ("failover", failover::check_failover),
     ("fair_wait", waiting::check_waits),

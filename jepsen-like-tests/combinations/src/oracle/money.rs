@@ -68,8 +68,8 @@ fn find_reason_for_hold(evidence: &Evidence<'_>, trace: &Trace<'_>) -> Option<Ex
     let mut abandoned = recorded.filter(|(_, attempt)| trace.is_abandoned(attempt, evidence.first_setup()));
     let is_unread =
         abandoned.any(|(index, _)| !trace.attempts.get(index).is_some_and(|attempt| attempt.may_have_run()));
-    let is_within_hold =
-        UNITS.iter().all(|unit| trace.sum_bill(*unit) <= evidence.bound_hold(trace, *unit) as i64);
+    let bound = |unit: Unit| evidence.bound_hold(trace, unit).min(bound_stream_cost(evidence, trace, unit));
+    let is_within_hold = UNITS.iter().all(|unit| trace.sum_bill(*unit) <= bound(*unit) as i64);
     (is_unread && is_within_hold).then_some(exceptions::UNREAD_FAILURE)
 }
 
@@ -86,7 +86,8 @@ fn bound_open_holds(evidence: &Evidence<'_>, trace: &Trace<'_>, unit: Unit) -> u
     let mut holds: Vec<u64> = Vec::new();
     for name in trace.list_sent_names() {
         let attempts = trace.attempts.iter().filter(|attempt| attempt.model == name);
-        holds.extend(attempts.map(|attempt| bound_cost(evidence, trace, attempt, unit)).max());
+        let hold = attempts.map(|attempt| bound_cost(evidence, trace, attempt, unit)).max();
+        holds.extend(hold.map(|hold| hold.min(bound_stream_cost(evidence, trace, unit))));
     }
     let unsent = (trace.count_reservations() as usize).saturating_sub(holds.len());
     holds.extend(std::iter::repeat_n(whole, unsent));
@@ -131,6 +132,46 @@ pub fn check_estimates(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             }
         }
     }
+}
+
+/// A stream without a whole answer pays for what the provider can have done in that time, and not for its maximum.
+pub fn check_failed_streams(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    for trace in
+        evidence.traces.iter().filter(|trace| trace.request.streams && trace.find_delivered().is_none())
+    {
+        // After a crash, the hold is all that is known of a run on a shard, and of a reservation whose body has not left.
+        let was_killed = evidence.timeline.was_killed(trace.call.gateway, &trace.span);
+        let has_unsent_reservation = trace.count_reservations() > trace.list_sent_names().len() as u64;
+        for row in &trace.rows {
+            let is_unfair = |unit: &Unit| row.count(*unit) > bound_stream_cost(evidence, trace, *unit) as i64;
+            let Some(unit) = UNITS.into_iter().find(is_unfair) else { continue };
+            let is_unknown = was_killed && (row.ran_without_ledger() || has_unsent_reservation);
+            let detail = format!("{} {unit:?} are billed for a stream that has failed", row.count(unit));
+            verdict.report_unless(
+                is_unknown.then_some(exceptions::KILLED_GATEWAY),
+                "too_much",
+                trace,
+                detail,
+            );
+        }
+    }
+}
+
+/// Twice the price of the uncached prompt, the output that providers have sent, and a usual completion for each minute begun.
+/// The caller's clock counts the minutes. A request that does not stream has no such bound.
+fn bound_stream_cost(evidence: &Evidence<'_>, trace: &Trace<'_>, unit: Unit) -> u64 {
+    if !trace.request.streams || !evidence.first_setup().has_expected_cost {
+        return i64::MAX as u64;
+    }
+    let minutes = (trace.span.end() - trace.span.start()) / 60_000 + 1;
+    let sent = trace.attempts.iter().map(|attempt| attempt.usage.completion).max().unwrap_or_default();
+    let usage = Usage {
+        prompt: trace.request.usage.prompt,
+        cached: 0,
+        completion: sent + minutes * COMPLETION_TOKENS,
+    };
+    let names = evidence.list_candidates(trace).into_iter().map(|(_, candidate)| candidate.sent_name);
+    2 * names.map(|name| *evidence.measure(trace, unit, &name, usage).end()).max().unwrap_or_default()
 }
 
 fn bound_cost(evidence: &Evidence<'_>, trace: &Trace<'_>, attempt: &Attempt, unit: Unit) -> u64 {

@@ -7,7 +7,7 @@ use super::evidence::Evidence;
 use super::{CHECKERS, judge};
 use crate::case::acts::{Act, Fault, Frozen, PlanEdit, Trigger};
 use crate::case::names::{FRESH, Model};
-use crate::case::requests::{Behaviour, Repeat, Request};
+use crate::case::requests::{Behaviour, Entry, Repeat, Request};
 use crate::case::setup::{Counts, Limit, LimitKind, OutputWeight, Scope, TOTAL, Unit};
 use crate::history::{
     Attempt, Balance, Call, DoneAct, DoneFault, ErrorReply, Event, Explained, History, Reply, Row, Subject,
@@ -50,6 +50,13 @@ const PLANTS: &[(&str, Plant)] = &[
     ("estimate_bounded/free", |site| site.estimate_row().map(|row| row.tokens = 0)),
     ("estimate_bounded/too_much", |site| site.estimate_row().map(|row| row.tokens += 2_000)),
     ("estimate_bounded/too_much", |site| site.kill_after_shortening()),
+    ("fair_stream/too_much", |site| {
+        site.estimate_row()?.tokens += 2_000;
+        site.request_mut().max_tokens = Some(128_000);
+        site.request_mut().streams = true;
+        site.history.case.setup.has_expected_cost = true;
+        Some(())
+    }),
     ("program_billed/wrong_bill", |site| match site.reply() {
         Reply::Settled(settlement) if settlement.micros.is_some() => site.row().map(|row| row.tokens += 1),
         _ => None,
@@ -194,6 +201,14 @@ const PLANTS: &[(&str, Plant)] = &[
         site.request_mut().model = FRESH.to_owned();
         site.state_output_max(|sent| sent)
     }),
+    ("idle_limit/refused", |site| {
+        site.add_idle_rate()?;
+        site.refuse(429, "rate_limit_exceeded", Some("planted"))
+    }),
+    ("idle_limit/waited", |site| {
+        site.add_idle_rate()?;
+        site.answer_row().map(|row| row.waited_ms = 1)
+    }),
     ("true_denial/ambiguous_model", |site| site.refuse(400, "ambiguous_model", None)),
     ("true_denial/no_outage", |site| site.refuse(503, "limiter_unavailable", None)),
     ("true_denial/invalid_api_key", |site| site.refuse(401, "invalid_api_key", None)),
@@ -222,6 +237,14 @@ const PLANTS: &[(&str, Plant)] = &[
         site.add_line()?;
         site.answer_row()?.waited_ms = 1;
         site.row().map(|row| row.kind = "open_run".to_owned())
+    }),
+    ("fair_wait/too_long", |site| {
+        site.add_line()?;
+        site.attempt().map(|attempt| attempt.arrived_ms += 90_000)
+    }),
+    ("fair_wait/needless", |site| {
+        site.add_line()?;
+        site.answer_row().map(|row| row.waited_ms = 1)
     }),
     ("fair_wait/wait_without_line", |site| site.answer_row().map(|row| row.waited_ms = 1)),
     ("fair_wait/wait_overstated", |site| {
@@ -392,6 +415,17 @@ impl Site {
         self.add_limit(LimitKind::Rate { per_second: 1 }, Unit::Tokens, PLANTED_BURST)?;
         self.history.case.setup.has_likely_amounts = true;
         self.history.case.setup.limits.last_mut().map(|limit| limit.counts = Some(counts))
+    }
+
+    /// Adds a huge rate to a run in which nothing has failed, and whose requests were all forwarded.
+    fn add_idle_rate(&mut self) -> Option<()> {
+        self.add_limit(LimitKind::Rate { per_second: 1_000_000 }, Unit::Tokens, 60_000_000)?;
+        let history = &mut self.history;
+        history.case.setup.has_likely_amounts = true;
+        history.faults.clear();
+        history.attempts.iter_mut().for_each(|attempt| attempt.behaviour = Behaviour::Answer);
+        history.case.requests.iter_mut().for_each(|request| request.entry = Entry::Chat);
+        history.calls.iter().all(|call| call.reply != Reply::HungUp).then_some(())
     }
 
     fn name_last_limit(&mut self, name: &str) -> Option<()> {

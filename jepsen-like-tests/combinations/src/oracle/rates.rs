@@ -7,8 +7,9 @@ use crate::case::requests::{Entry, Usage};
 use crate::case::setup::{COMPLETION_TOKENS, Counts, Limit, OutputWeight, Scope};
 use crate::history::Attempt;
 
-/// How many requests of one user, and of one tenant, hold only the likely amount at one gateway.
-const LIKELY_HOLDS_MAX: [(Scope, usize); 2] = [(Scope::User, 8), (Scope::Tenant, 32)];
+/// So many parallel requests are ordinary work: a person with ten sub-agents and two chats, or two such people. A gateway may take
+/// more of them for a flood, and hold their worst case. `idle.rs` says how far that may go.
+const ORDINARY_CALLS_MAX: [(Scope, usize); 2] = [(Scope::User, 12), (Scope::Tenant, 24)];
 /// A gateway may round the prompt down to tens before it takes nine tenths of it as cached.
 const CACHED_ROUNDING_TOKENS: u64 = 9;
 
@@ -75,14 +76,14 @@ impl Evidence<'_> {
 
     /// Whether so many requests of the caller may have run at its gateway that the call holds its whole estimate.
     fn may_be_in_crowd(&self, trace: &Trace<'_>) -> bool {
-        LIKELY_HOLDS_MAX.into_iter().any(|(scope, holds_max)| {
+        ORDINARY_CALLS_MAX.into_iter().any(|(scope, calls_max)| {
             let is_beside = |other: &&Trace<'_>| {
                 other.call.gateway == trace.call.gateway
                     && other.span.start() <= trace.span.end()
                     && trace.span.start() <= other.span.end()
                     && scope.joins(&trace.request.caller, &other.request.caller)
             };
-            self.traces.iter().filter(is_beside).count() > holds_max
+            self.traces.iter().filter(is_beside).count() > calls_max
         })
     }
 

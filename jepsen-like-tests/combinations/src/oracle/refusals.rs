@@ -1,11 +1,11 @@
-//! A limit refuses, degrades or shortens a request only if it may have been full. Otherwise, only the `output_max` of a
-//! substituted model shortens it. A rate that weighs a request never shortens it, and is never too small for it.
+//! A limit refuses, degrades or shortens a request only if it may have been full. Otherwise, only a shard or the `output_max`
+//! of a substituted model shortens it. A rate that weighs a request never shortens it, and is never too small for it.
 
 use super::Verdict;
 use super::evidence::Evidence;
 use super::exceptions;
 use super::trace::{Role, Trace};
-use crate::case::setup::{Limit, LimitKind};
+use crate::case::setup::{Limit, LimitKind, OnUnavailable};
 use crate::history::Attempt;
 
 pub fn check_refusals(evidence: &Evidence<'_>, verdict: &mut Verdict) {
@@ -90,7 +90,10 @@ fn check_changes(
             && !evidence.is_surely_weighed(limit, trace)
             && evidence.may_be_full(limit, trace)
     };
-    let is_shortened = (1..=sent_max).contains(&routes.min_tokens) && limits.iter().copied().any(may_shorten);
+    let may_be_on_shard = routes.on_unavailable == OnUnavailable::Shard
+        && (trace.ran_without_ledger() || evidence.timeline.was_killed(trace.call.gateway, &trace.span));
+    let is_shortened = (1..=sent_max).contains(&routes.min_tokens)
+        && (may_be_on_shard || limits.iter().copied().any(may_shorten));
     let is_substituted = attempt.model != trace.request.model || evidence.is_degraded(trace, attempt);
     let is_fitted =
         is_substituted && evidence.first_setup().find_stated_max(&attempt.model) == Some(sent_max);

@@ -10,6 +10,8 @@ use crate::history::Row;
 
 /// The longest pause before an upstream is asked again: the cases' `retry_wait_ms_max`.
 const RETRY_PAUSE_MS_MAX: u64 = 1_000;
+/// What a wait may last beyond its `wait_max` and the slack.
+const WAIT_OVERRUN_MS_MAX: u64 = 10_000;
 /// The test's clock and the gateway's both round down.
 const ROUNDING_MS: u64 = 2;
 
@@ -28,6 +30,8 @@ pub fn check_waits(evidence: &Evidence<'_>, verdict: &mut Verdict) {
         let is_calm = !trace.is_disturbed && !evidence.may_meet_slow_ledger(trace);
         if is_calm {
             check_patience(evidence, trace, verdict);
+            check_wait_ends(evidence, trace, verdict);
+            check_wait_is_needed(evidence, trace, verdict);
         }
         if is_calm && !trace.request.entry.is_program() {
             check_wait_is_recorded(trace, verdict);
@@ -43,6 +47,37 @@ pub fn check_waits(evidence: &Evidence<'_>, verdict: &mut Verdict) {
 /// reservation, ask again, and reserve at a quota: that is two steps.
 fn bound_step_ms(trace: &Trace<'_>) -> u64 {
     2 * trace.slack_ms
+}
+
+/// A request reaches a provider, or is refused, soon after its longest `wait_max`.
+fn check_wait_ends(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
+    let wait_max_ms =
+        evidence.list_limits(trace).iter().filter_map(|limit| limit.wait_max_ms).max().unwrap_or(0);
+    let until_ms = trace.attempts.first().map_or(trace.call.ended_ms, |first| first.arrived_ms);
+    let took_ms = until_ms.saturating_sub(trace.call.sent_ms);
+    if took_ms > wait_max_ms + trace.slack_ms + WAIT_OVERRUN_MS_MAX {
+        verdict.report_call(
+            "too_long",
+            trace,
+            format!("it may wait {wait_max_ms} ms, and has waited {took_ms} ms"),
+        );
+    }
+}
+
+/// A request waits only if one of its limits may be full.
+fn check_wait_is_needed(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
+    let Some(waited_ms @ 1..) = trace.find_waited_ms() else { return };
+    let limits = evidence.list_limits(trace);
+    if !limits.iter().any(|limit| evidence.may_be_full(limit, trace)) {
+        let has_shards = limits.iter().any(|limit| evidence.may_be_in_shards(limit));
+        let detail = format!("it has waited {waited_ms} ms, and all its limits had room");
+        verdict.report_unless(
+            has_shards.then_some(exceptions::SHARDS_HOLD_CAPACITY),
+            "needless",
+            trace,
+            detail,
+        );
+    }
 }
 
 /// `waited_ms` is no longer than the time that the caller has spent before the attempt that answered.

@@ -176,7 +176,9 @@ impl World {
 
 /// Returns the path and the body. No two requests have the same prompt.
 fn write_body(number: usize, request: &Request) -> (&'static str, Value) {
-    let prompt = format!("{number:.<width$}", width = (request.usage.prompt * BYTES_PER_TOKEN) as usize);
+    let mut prompt = number.to_string();
+    let bytes = (request.usage.prompt * BYTES_PER_TOKEN) as usize;
+    prompt.push_str(&".".repeat(bytes.saturating_sub(prompt.len())));
     let question = json!({"role": "user", "content": prompt});
     let messages = if request.has_earlier_answer {
         json!([{"role": "user", "content": "Hi"}, {"role": "assistant", "content": "Hi"}, question])

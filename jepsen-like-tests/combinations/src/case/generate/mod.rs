@@ -1,6 +1,7 @@
 //! Makes a case from a seed. Each feature draws from its own random source, so turning one off leaves the others as they were.
 
 mod acts;
+mod agents;
 mod config;
 mod plan;
 mod requests;
@@ -20,12 +21,16 @@ impl Case {
         let sources = Sources { seed, features: &features };
         let mut setup = Setup {
             has_likely_amounts: true,
+            has_expected_cost: true,
             has_unit_name: sources.has(Feature::UnitName),
             ..Setup::default()
         };
         config::add_config(&sources, &mut setup);
         plan::add_plan(&sources, &mut setup);
         let requests = requests::make_requests(&sources);
+        if sources.has(Feature::Agents) {
+            agents::scale_limits(&mut setup, &requests);
+        }
         let acts = acts::make_acts(&sources, &setup);
         let faults = acts::make_faults(&sources);
         Case { seed, features, setup, requests, acts, faults }

@@ -117,7 +117,7 @@ fn add_capacity(sources: &Sources<'_>, setup: &mut Setup) {
     let scopes = [Scope::Global, Scope::Tenant, Scope::User];
     if let Some(mut random) = sources.open(Feature::Rates) {
         let scope = pick(&mut random, &scopes);
-        setup.limits.push(pick_rate(&mut random, "rate", scope));
+        setup.limits.push(pick_rate(sources, &mut random, "rate", scope));
     }
     if let Some(mut random) = sources.open(Feature::Caps) {
         let scope = pick(&mut random, &scopes);
@@ -127,8 +127,8 @@ fn add_capacity(sources: &Sources<'_>, setup: &mut Setup) {
         let share = if index == 0 { 1.0 } else { 0.5 };
         let Some(mut random) = sources.open_for_some(Feature::Quotas, index, share) else { continue };
         let id = format!("quota-{}", upstream.name);
-        let limit = if random.random_bool(0.5) {
-            pick_rate(&mut random, &id, Scope::Global)
+        let limit = if random.random_bool(0.5) || sources.has(Feature::Agents) {
+            pick_rate(sources, &mut random, &id, Scope::Global)
         } else {
             make_limit(&id, Scope::Global, Unit::Slots, LimitKind::Cap, random.random_range(1..=3))
         };
@@ -137,8 +137,8 @@ fn add_capacity(sources: &Sources<'_>, setup: &mut Setup) {
     }
 }
 
-fn pick_rate(random: &mut ChaCha8Rng, id: &str, scope: Scope) -> Limit {
-    if random.random_bool(0.5) {
+fn pick_rate(sources: &Sources<'_>, random: &mut ChaCha8Rng, id: &str, scope: Scope) -> Limit {
+    if random.random_bool(0.5) && !sources.has(Feature::Agents) {
         let kind = LimitKind::Rate { per_second: random.random_range(4..=10) };
         make_limit(id, scope, Unit::Requests, kind, random.random_range(2..=6))
     } else {

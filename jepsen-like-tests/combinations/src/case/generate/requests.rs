@@ -2,6 +2,7 @@
 
 use rand::RngExt;
 
+use super::agents::{AGENTS_PER_WAVE, turn_into_agent};
 use super::{Sources, find_alias, pick};
 use crate::case::WAVES;
 use crate::case::features::{Feature, make_source};
@@ -17,12 +18,16 @@ const ATTEMPTS: usize = 4;
 
 pub fn make_requests(sources: &Sources<'_>) -> Vec<Request> {
     let mut requests = Vec::new();
-    for number in 0..WAVES * REQUESTS_PER_WAVE + PROBES {
+    let per_wave = if sources.has(Feature::Agents) { AGENTS_PER_WAVE } else { REQUESTS_PER_WAVE };
+    for number in 0..WAVES * per_wave + PROBES {
         let mut request = make_chat(sources.seed, number);
         choose_name(sources, number, &mut request);
-        if number < WAVES * REQUESTS_PER_WAVE {
-            request.wave = Some(number / REQUESTS_PER_WAVE);
+        if number < WAVES * per_wave {
+            request.wave = Some(number / per_wave);
             vary(sources, number, &mut request);
+            if sources.has(Feature::Agents) && !request.entry.is_program() {
+                turn_into_agent(sources, number, &mut request);
+            }
         } else {
             request.max_tokens = Some(PROBE_TOKENS);
             request.delay_ms = 0;
