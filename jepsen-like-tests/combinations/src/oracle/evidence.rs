@@ -117,14 +117,11 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// Whether the call's own gateway may have lacked the ledger before the attempt. A request that has waited never skips a quota.
+    /// Whether the gateway may have lacked the ledger before the attempt. A request that has waited never skips a quota.
     fn may_skip_quota(&self, trace: &Trace<'_>, attempt: &Attempt) -> bool {
         let faults = self.timeline.list_faults(&(trace.call.sent_ms..=attempt.arrived_ms));
-        let has_outage = faults.iter().any(|done| match done.fault {
-            Fault::CutOff { gateway, .. } => gateway == trace.call.gateway,
-            Fault::Outage { .. } | Fault::KillLeader => true,
-            Fault::KillGateway { .. } => false,
-        });
+        // A cut also closes the nodes' public addresses, which the other gateway may use.
+        let has_outage = faults.iter().any(|done| !matches!(done.fault, Fault::KillGateway { .. }));
         let has_waited = trace.find_waited_ms() > Some(0)
             && trace.find_delivered().is_some_and(|last| last.id == attempt.id);
         !has_waited && (has_outage || self.may_meet_slow_ledger(trace))
