@@ -73,6 +73,16 @@ class AnthropicQuota:
         self.bookings.append(Booking(now, "output", tokens / ANTHROPIC_OUTPUT_TOKENS))
 
 
+class NoQuota(AnthropicQuota):
+    """It refuses nothing, so that only the plan stops the callers."""
+
+    def admit(self, turn: Turn, now: float) -> float:
+        return 0
+
+    def count_output(self, tokens: int, now: float) -> None:
+        """Nothing counts."""
+
+
 class AzureQuota:
     """The whole prompt and max_tokens count on arrival, in fixed windows of a minute. Requests count in windows of a second."""
 

@@ -1,61 +1,23 @@
-"""Coding agents, with or without a job beside them, under the guide's examples for Anthropic and Azure."""
+"""The loads of coding agents and of jobs, under the examples of the guide. agent_run.py runs them."""
 
-import asyncio
-import collections
 import dataclasses
-import itertools
-import json
 import math
 import random
-import re
-import time
 from collections.abc import Callable
 
-from agent_provider import CHATS_PATH, MESSAGES_PATH, AgentProvider, write_messages
-from agent_quotas import MINUTE_S, AnthropicQuota, AzureQuota, Quota, Turn
-from callers import Outcomes, post
-from scenes import Figures
+from agent_provider import CHATS_PATH, MESSAGES_PATH
+from agent_quotas import MINUTE_S, AnthropicQuota, AzureQuota, NoQuota, Quota, Turn
 
 SECONDS = 240
-# The quota's use is measured after this part of the time, in which the buckets are still full and the first answers run.
-WARM_UP = 0.25
-AGENTS_SHARE = 0.6
-# The job's share of the quota in each load.
-JOB_SHARES = {"light": 0.0, "heavy": 0.9}
+# The longest answer of a writing job takes this long.
+WRITER_SECONDS = 600
 # An agent's answer and its tools together take about this long.
 TURN_S = 30
-DEADLINE_S = 300
-
-# A job has no cache, and its answers are longer than a gateway takes as likely.
-JOB_TURN = Turn(cached_tokens=0, new_tokens=2_000, max_tokens=12_000, answer_tokens=6_000, answer_s=30)
+TEAM = "team"
 
 
-@dataclasses.dataclass(frozen=True)
-class AgentScene:
-    limit_ids: tuple[str, ...]
-    quota_type: type[Quota]
-    path: str
-    model: str
-    agent_turn: Turn
-
-
-# The name of a scene is also that of its upstream.
-AGENT_SCENES = {
-    "anthropic": AgentScene(
-        ("anthropic-tokens",),
-        AnthropicQuota,
-        MESSAGES_PATH,
-        "claude-sonnet-4-6",
-        Turn(cached_tokens=58_000, new_tokens=2_000, max_tokens=128_000, answer_tokens=1_700, answer_s=24),
-    ),
-    "azure": AgentScene(
-        ("azure-tokens", "azure-requests"),
-        AzureQuota,
-        CHATS_PATH,
-        "gpt-4o",
-        Turn(cached_tokens=19_000, new_tokens=1_000, max_tokens=16_384, answer_tokens=1_700, answer_s=24),
-    ),
-}
+def vary_duration(turn: Turn, draws: random.Random) -> Turn:
+    return dataclasses.replace(turn, answer_s=turn.answer_s * draws.uniform(0.5, 1.5))
 
 
 def vary_answer(turn: Turn, draws: random.Random) -> Turn:
@@ -63,85 +25,130 @@ def vary_answer(turn: Turn, draws: random.Random) -> Turn:
     return dataclasses.replace(turn, answer_tokens=round(turn.answer_tokens * factor), answer_s=turn.answer_s * factor)
 
 
-def find_failure(status: int, body: bytes) -> str | None:
-    """A stream that has begun with keep-alives has its refusal in an event."""
-    if status == 200 and (b"message_stop" in body or b"[DONE]" in body) and b'"error"' not in body:
-        return None
-    code = re.search(rb'"code": ?"(\w+)"', body)
-    return f"{status} {code[1].decode() if code else 'without a code'}"
+@dataclasses.dataclass(frozen=True)
+class Group:
+    """Callers of the tenant TEAM. Each sends one request at a time, and pauses after it."""
+
+    name: str
+    count: int
+    turn: Turn
+    pause_s: float
+    has_one_key: bool = False
+    first_turn: Turn | None = None
+    # The callers begin one after the other within this time.
+    start_s: float = 0
+    vary: Callable[[Turn, random.Random], Turn] = vary_duration
 
 
+@dataclasses.dataclass(frozen=True)
+class Setup:
+    """The provider, and the guide's limits for it. The debt of the first limit is measured."""
+
+    upstream: str
+    path: str
+    model: str
+    quota_type: type[Quota]
+    limit_ids: tuple[str, ...]
+    # The limit is a rate of each tenant, and no quota of the provider.
+    is_rate: bool = False
+    has_burst: bool = True
+
+
+@dataclasses.dataclass(frozen=True)
+class Aims:
+    """The most that a load should cause. None: no aim."""
+
+    stopped_requests: int | None = None
+    debt_s: int | None = None
+    provider_refusals: int | None = None
+
+
+@dataclasses.dataclass(frozen=True)
 class Load:
-    """The callers of one scene and load. Each agent is a user of one tenant, and the job has its own tenant. Nobody retries."""
+    setup: Setup
+    groups: tuple[Group, ...]
+    aims: Aims = Aims()
+    # The share of the quota for which a job of another tenant asks, with PACED_TURN.
+    paced_job_share: float = 0
+    seconds: int = SECONDS
+    has_one_node: bool = True
+    gateways: int = 1
 
-    def __init__(self, scene: AgentScene, job_share: float, provider: AgentProvider, addresses: list[str], create_key: Callable[[str, str], str]) -> None:
-        self.scene = scene
-        self.job_share = job_share
-        self.provider = provider
-        self.addresses = addresses
-        turns_per_s = AGENTS_SHARE / scene.quota_type.measure(scene.agent_turn) / MINUTE_S
-        self.agent_keys = [create_key("agents", f"agent-{number}") for number in range(math.ceil(turns_per_s * TURN_S))]
-        self.turn_s = len(self.agent_keys) / turns_per_s
-        self.job_key = create_key("job", "job")
-        self.tenants: dict[str, Outcomes] = collections.defaultdict(Outcomes)
 
-    async def call(self, tenant: str, key: str, address: str, turn: Turn) -> None:
-        outcomes = self.tenants[tenant]
-        outcomes.sent += 1
-        body = json.dumps({"model": self.scene.model, "max_tokens": turn.max_tokens, "stream": True, "messages": write_messages(turn)})
-        began = time.monotonic()
-        try:
-            async with asyncio.timeout(DEADLINE_S):
-                failure = find_failure(*await post(address, self.scene.path, key, body))
-        except (OSError, ValueError, LookupError) as error:
-            failure = type(error).__name__
-        if failure:
-            outcomes.failures[failure] += 1
-        else:
-            outcomes.waits_s.append(time.monotonic() - began - turn.answer_s)
+ANTHROPIC = Setup("anthropic", MESSAGES_PATH, "claude-sonnet-4-6", AnthropicQuota, ("anthropic-tokens",))
+AZURE = Setup("azure", CHATS_PATH, "gpt-4o", AzureQuota, ("azure-tokens", "azure-requests"))
+# A provider's refusals hide a part of the debt that the gateway would allow.
+LENIENT = dataclasses.replace(ANTHROPIC, quota_type=NoQuota)
+RATE = dataclasses.replace(LENIENT, limit_ids=("team-tokens",), is_rate=True)
+RATE_WITHOUT_BURST = dataclasses.replace(RATE, has_burst=False)
 
-    async def run_agent(self, number: int) -> None:
-        """An agent stays at one gateway. After each answer it runs its tools."""
-        draws = random.Random(number)
-        address = self.addresses[number % len(self.addresses)]
-        await asyncio.sleep((number + draws.random()) * self.turn_s / len(self.agent_keys))
-        while True:
-            await self.call("agents", self.agent_keys[number], address, vary_answer(self.scene.agent_turn, draws))
-            await asyncio.sleep((self.turn_s - self.scene.agent_turn.answer_s) * draws.uniform(0.5, 1.5))
+ANTHROPIC_TURN = Turn(cached_tokens=58_000, new_tokens=2_000, max_tokens=128_000, answer_tokens=1_700, answer_s=24)
+AZURE_TURN = Turn(cached_tokens=19_000, new_tokens=1_000, max_tokens=16_384, answer_tokens=1_700, answer_s=24)
+# It has no cache, and its answer is longer than a gateway takes as likely.
+PACED_TURN = Turn(cached_tokens=0, new_tokens=2_000, max_tokens=12_000, answer_tokens=6_000, answer_s=30)
+# Ten agents with this turn use a fifth of the team's rate, and 60 use a quarter of Anthropic's quota.
+SHORT_TURN = Turn(cached_tokens=60_000, new_tokens=1_500, max_tokens=128_000, answer_tokens=535, answer_s=24)
+CHAT = Turn(cached_tokens=0, new_tokens=20, max_tokens=20, answer_tokens=20, answer_s=0.5)
+READING_TURN = Turn(cached_tokens=0, new_tokens=100_000, max_tokens=4_096, answer_tokens=500, answer_s=20)
+WRITING_TURN = Turn(cached_tokens=0, new_tokens=1_000, max_tokens=128_000, answer_tokens=30_000, answer_s=400)
+# A lower maximum makes a smaller hold for the same answer.
+LOW_MAXIMUM_TURN = dataclasses.replace(WRITING_TURN, max_tokens=32_000)
 
-    async def run_job(self) -> None:
-        """It keeps to its pace, however long the answers take."""
-        draws = random.Random("job")
-        interval_s = MINUTE_S * self.scene.quota_type.measure(JOB_TURN) / self.job_share
-        addresses = itertools.cycle(self.addresses)
-        began = time.monotonic()
-        async with asyncio.TaskGroup() as calls:
-            for number in itertools.count():
-                await asyncio.sleep(began + (number + draws.random()) * interval_s - time.monotonic())
-                calls.create_task(self.call("job", self.job_key, next(addresses), vary_answer(JOB_TURN, draws)))
 
-    async def run(self, seconds: int) -> Figures:
-        # Azure's windows begin with the load, so that whole windows are measured.
-        self.provider.quota = self.scene.quota_type()
-        began = time.monotonic()
-        async with asyncio.TaskGroup() as callers:
-            endless = [callers.create_task(self.run_agent(number)) for number in range(len(self.agent_keys))]
-            if self.job_share:
-                endless.append(callers.create_task(self.run_job()))
-            await asyncio.sleep(seconds)
-            for task in endless:
-                task.cancel()
+def add_answer(turn: Turn) -> Turn:
+    """A tiny earlier answer makes the prompt look like a cached conversation, although almost all of it is new."""
+    return dataclasses.replace(turn, cached_tokens=20)
 
-        used_percent: dict[str, float] = collections.defaultdict(float)
-        for booking in list(self.provider.quota.bookings):
-            if WARM_UP * seconds <= booking.at - began < seconds:
-                used_percent[booking.quota] += 100 * booking.share * MINUTE_S / ((1 - WARM_UP) * seconds)
-        return {
-            "seconds": seconds,
-            "agents": len(self.agent_keys),
-            "used_percent": round(sum(used_percent.values()), 2),
-            "used_percent_by_quota": {quota: round(percent, 2) for quota, percent in sorted(used_percent.items())},
-            "provider_requests": self.provider.attempts,
-            "provider_refused_percent": round(100 * self.provider.refusals / max(1, self.provider.attempts), 2),
-            "tenants": {name: outcomes.figures() for name, outcomes in sorted(self.tenants.items())},
-        }
+
+def fill_quota(setup: Setup, turn: Turn) -> dict[str, Load]:
+    """Agents need 60 % of the quota. In the heavy load, a job asks for another 90 %."""
+    turns_per_s = 0.6 / setup.quota_type.measure(turn) / MINUTE_S
+    count = math.ceil(turns_per_s * TURN_S)
+    turn_s = count / turns_per_s
+    agents = Group("agents", count, turn, pause_s=turn_s - turn.answer_s, start_s=turn_s, vary=vary_answer)
+    light = Load(setup, (agents,), has_one_node=False, gateways=3)
+    return {f"{setup.upstream}-light": light, f"{setup.upstream}-heavy": dataclasses.replace(light, paced_job_share=0.9)}
+
+
+def make_agents(count: int, has_one_key: bool) -> Group:
+    return Group("agents", count, SHORT_TURN, TURN_S - SHORT_TURN.answer_s, has_one_key)
+
+
+def make_readers(turn: Turn) -> Group:
+    return Group("job", 64, turn, pause_s=5, has_one_key=True)
+
+
+def make_writers(turn: Turn, has_one_key: bool) -> Group:
+    return Group("job", 300, turn, pause_s=20, has_one_key=has_one_key, start_s=10)
+
+
+COLLEAGUE = Group("colleague", 1, CHAT, pause_s=2)
+EXPIRED_CACHES = dataclasses.replace(
+    make_agents(3, has_one_key=False),
+    first_turn=add_answer(dataclasses.replace(SHORT_TURN, new_tokens=150_000)),
+    turn=dataclasses.replace(SHORT_TURN, cached_tokens=150_000),
+)
+NO_WAIT = Aims(stopped_requests=0)
+
+AGENT_SCENES = {
+    "anthropic": fill_quota(ANTHROPIC, ANTHROPIC_TURN),
+    "azure": fill_quota(AZURE, AZURE_TURN),
+    "team": {
+        "sub-agents": Load(RATE, (make_agents(10, has_one_key=True), COLLEAGUE), NO_WAIT),
+        "sub-agents-no-burst": Load(RATE_WITHOUT_BURST, (make_agents(10, has_one_key=True), COLLEAGUE), NO_WAIT),
+        "agents-60-users": Load(ANTHROPIC, (make_agents(60, has_one_key=False),), NO_WAIT),
+        "agents-one-key": Load(ANTHROPIC, (make_agents(60, has_one_key=True),), NO_WAIT),
+        "expired-caches": Load(RATE, (EXPIRED_CACHES, COLLEAGUE), NO_WAIT),
+    },
+    "jobs": {
+        "readers": Load(ANTHROPIC, (make_readers(READING_TURN),), Aims(debt_s=0, provider_refusals=0)),
+        "readers-answer": Load(ANTHROPIC, (make_readers(add_answer(READING_TURN)),), Aims(debt_s=150)),
+        "readers-answer-lenient": Load(LENIENT, (make_readers(add_answer(READING_TURN)),), Aims(debt_s=150)),
+        "readers-answer-rate": Load(RATE, (make_readers(add_answer(READING_TURN)),), Aims(debt_s=420)),
+        "readers-answer-no-burst": Load(RATE_WITHOUT_BURST, (make_readers(add_answer(READING_TURN)),), Aims(debt_s=420)),
+        "writers-one-key": Load(ANTHROPIC, (make_writers(WRITING_TURN, has_one_key=True),), Aims(debt_s=60), seconds=WRITER_SECONDS),
+        "writers-300-users": Load(ANTHROPIC, (make_writers(WRITING_TURN, has_one_key=False),), Aims(debt_s=60), seconds=WRITER_SECONDS),
+        "writers-answer": Load(ANTHROPIC, (make_writers(add_answer(WRITING_TURN), has_one_key=True),), Aims(debt_s=120), seconds=WRITER_SECONDS),
+        "writers-low-maximum": Load(ANTHROPIC, (make_writers(LOW_MAXIMUM_TURN, has_one_key=True),), Aims(debt_s=60), seconds=WRITER_SECONDS),
+    },
+}

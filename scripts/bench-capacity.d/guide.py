@@ -10,12 +10,19 @@ class MissingExample(Exception):
     """The page no longer has what a scene needs."""
 
 
-def read_limit(limit_id: str) -> str:
+def read_limit(limit_id: str, has_burst: bool = True) -> str:
     """The limit's lines, with their indentation."""
     found = re.search(rf"^  {limit_id}:.*\n(?:    .*\n)*", PAGE.read_text(), re.MULTILINE)
     if not found:
         raise MissingExample(f"{PAGE} has no limit {limit_id}")
-    return found[0]
+    return found[0] if has_burst else re.sub(r", burst: [\d_]+", "", found[0])
+
+
+def read_amount_per_minute(limit_id: str) -> int:
+    found = re.search(r"amount: ([\d_]+), per: 1m\b", read_limit(limit_id))
+    if not found:
+        raise MissingExample(f"{PAGE} gives the limit {limit_id} no amount per minute")
+    return int(found[1])
 
 
 def read_retry_wait_ms(upstream: str) -> int:

@@ -44,6 +44,8 @@ def answer(process: subprocess.Popen[str]) -> Any:
 class Cluster:
     """Members 1 to 3, and addresses for member 4. `stack` ends all processes."""
 
+    founders: tuple[int, ...] = (1, 2, 3)
+
     def __init__(self, program: pathlib.Path, plan: str, stack: contextlib.ExitStack) -> None:
         self.program, self.stack = program, stack
         TARGET.mkdir(exist_ok=True)
@@ -52,9 +54,9 @@ class Cluster:
         free = free_addresses(4 * len(PORTS))
         self.addresses = {node: {port: next(free) for port in PORTS} for node in (1, 2, 3, 4)}
         self.nodes: dict[int, subprocess.Popen[str]] = {}
-        for node in (1, 2, 3):
+        for node in self.founders:
             self.start(node, "--bootstrap")
-        for node in (1, 2, 3):
+        for node in self.founders:
             self.wait_until_applied(node, 1)
         (self.folder / "plan.yaml").write_text(plan)
         answer(self.command("plan", "apply", self.folder / "plan.yaml"))
@@ -77,7 +79,7 @@ class Cluster:
         lines = [f"node_id = {node}", f"data_dir = {json.dumps(str(self.folder / str(node)))}"]
         lines += [f'{port}.listen = "{address}"' for port, address in self.addresses[node].items()]
         lines += [f'peer.advertise = "{self.advertise_peer(node)}"']
-        for founder in (1, 2, 3) if "--bootstrap" in flags else ():
+        for founder in self.founders if "--bootstrap" in flags else ():
             addresses = self.addresses[founder] | {"peer": self.advertise_peer(founder)}
             lines += ["[[members]]", f"id = {founder}", *(f'{port} = "{at}"' for port, at in addresses.items())]
         config = self.folder / f"{node}.toml"
@@ -121,3 +123,7 @@ class Cluster:
         self.start(node)
         self.wait_until_applied(node, index)
         return time.monotonic() - began
+
+
+class SingleNode(Cluster):
+    founders = (1,)
