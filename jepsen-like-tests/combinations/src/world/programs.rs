@@ -77,6 +77,10 @@ impl World {
             if response.status < 300 {
                 return Ok(id);
             }
+            // A try with an unknown outcome has closed the id, and holds nothing. The manual says to use a new one.
+            if document["reason"] == "WRONG_STATE" && document["state"] == "RELEASED" {
+                continue;
+            }
             if document["place"].is_null() {
                 return Err(Reply::Error(read_problem(response.status, &document)));
             }

@@ -153,7 +153,8 @@ impl Places {
         refusing: &BalanceDemand,
         now_ms: u64,
     ) -> LineRefusal {
-        let mut place = self.take(ask, now_ms);
+        // This leader has let the reserve through, and may have closed its place then. So no earlier order is missing.
+        let mut place = Place { rebuilds_until_ms: 0, ..self.take(ask, now_ms) };
         let stopping = self.find_stop(ask, &mut place, demand, now_ms);
         self.hold_back(ask, place, demand, stopping.unwrap_or(refusing), now_ms)
     }

@@ -223,6 +223,29 @@ fn a_request_that_waits_for_a_period_budget_stops_nobody() {
 }
 
 #[test]
+fn a_waiter_that_loses_a_race_for_a_budget_stops_nobody_at_an_idle_rate() {
+    let budget =
+        "budget: { scope: tenant, unit: tokens, period: { limit: 100, every: lifetime }, wait_max: 1m }";
+    let mut leader = Leader::new(&format!("{budget}, {RATE}"));
+    let batch = expect_id(leader.ask(&mut caller("acme", 60, 0)));
+    // The id of the first waiter is a little older than the leader's first line.
+    let mut loser = caller("acme", 60, 60_000);
+    let first = leader.command(&loser);
+    leader.now_ms += 20;
+    let place = waiting(&leader.apply(&first)).map(|waiting| waiting.place);
+    loser.wait = Some(Wait { left_ms: 60_000, place });
+
+    leader.release(batch);
+    let second = leader.command(&loser);
+    assert!(leader.lines.refuse(&leader.book, &second, leader.now_ms).is_none());
+    assert!(leader.admits(&mut caller("acme", 60, 0)));
+    assert_eq!(expect_line(leader.apply(&second)).refusal.rejection().unwrap().limit.as_str(), "budget");
+
+    assert_eq!(leader.count_places("rate"), 0);
+    assert!(leader.admits(&mut caller("acme", 1, 0)));
+}
+
+#[test]
 fn a_caller_that_does_not_wait_is_told_when_the_line_ends() {
     // The time includes the caller's own token. It is at most `wait_max`, and at least a second.
     for (wait_max, tokens, retry_after_ms) in
