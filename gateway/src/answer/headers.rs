@@ -53,12 +53,10 @@ impl Writer<'_> {
 
 /// Writes all headers that have a value.
 pub(super) fn write(quotas: &RemainingQuota, style: Style, headers: &mut HeaderMap) {
+    quotas.write_granted(headers);
     let mut out = Writer { headers, value: BytesMut::with_capacity(128 * (1 + quotas.rows.len())) };
     if let Some(tier) = quotas.tier {
         out.set(const { name("x-quota-tier") }, tier.as_str());
-    }
-    if let Some(granted) = quotas.granted {
-        out.set(const { name("x-quota-granted-tokens") }, granted);
     }
     if let Some(main) = main_line(quotas.rows.iter().map(|row| &row.quota)) {
         out.set(const { name("x-quota-used") }, main.used.saturating_add(main.held));

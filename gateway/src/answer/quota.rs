@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use axum::http::header::HeaderMap;
+use axum::http::header::{HeaderMap, HeaderName};
 use holdfast_client::admission::engine::Grant;
 use holdfast_client::admission::engine::policy::{ApplicableLimit, NamedRequest, Policy};
 use holdfast_client::{Failure, Tier};
@@ -146,6 +146,13 @@ impl RemainingQuota {
     /// Notes that less was granted than asked for.
     pub(crate) fn set_granted(&mut self, completion_tokens: u64) {
         self.granted = Some(completion_tokens);
+    }
+
+    /// Writes the only header that needs no answer of the ledger.
+    pub(crate) fn write_granted(&self, headers: &mut HeaderMap) {
+        if let Some(granted) = self.granted {
+            headers.insert(const { HeaderName::from_static("x-quota-granted-tokens") }, granted.into());
+        }
     }
 
     /// Replaces the quota rows with newer ones, if there are any.

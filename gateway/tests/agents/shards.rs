@@ -70,6 +70,7 @@ async fn agents_on_a_shard_run_at_once_and_get_the_same_maximum() {
     let turns = [15_000, 14_000, 13_000].repeat(2).into_iter().map(|prompt| endless(turn("opus", prompt)));
     let running = join_all(turns.map(async |turn| begin(&gateway, "ada", &[], &turn).await)).await;
     assert!(running.iter().all(|response| response.status() == 200));
+    assert!(running.iter().all(|response| response.headers()["x-quota-granted-tokens"] == "41024"));
     let maxima = Vec::from_iter(world.seen.requests().iter().rev().take(6).map(|request| request.max_tokens));
     assert_eq!(maxima, [Some(1_024 + 40_000); 6]);
 }

@@ -1,6 +1,5 @@
 //! Computes the size of each emergency shard from its subject's recent traffic. If the shards of a route together
-//! exceed the maximum for one gateway, they are scaled down. Each unit is scaled alone: a request usually uses far fewer tokens than it
-//! asks for, so few tokens may still serve many requests.
+//! exceed the maximum for one gateway, they are scaled down.
 //!
 //! Arrays of four have one element for each `Unit`.
 
@@ -47,6 +46,14 @@ struct Ratio {
 }
 
 impl Ratio {
+    fn min(self, other: Ratio) -> Ratio {
+        if self.part.saturating_mul(other.whole) <= other.part.saturating_mul(self.whole) {
+            self
+        } else {
+            other
+        }
+    }
+
     fn apply_to(self, amount: u64) -> u128 {
         u128::from(amount) * self.part / self.whole
     }
@@ -83,14 +90,21 @@ pub(super) fn scale(sizes: &[Size], max: &Amounts) -> Vec<Option<Amounts>> {
 }
 
 /// The ratio to scale by, for each unit.
+///
+/// Fewer requests need fewer tokens, and fewer tokens need less money. The reverse does not hold: a request usually uses far less than
+/// it asks for, so few tokens may still serve many requests.
 fn compute_ratios(totals: &[u128; 4], max: &Amounts) -> [Ratio; 4] {
-    Unit::ALL.map(|unit| {
+    let mut ratios = Unit::ALL.map(|unit| {
         let whole = totals[unit as usize];
         match max.get(unit).map(u128::from) {
             Some(part) if part < whole => Ratio { part, whole },
             _ => Ratio { part: 1, whole: 1 },
         }
-    })
+    });
+    for (leading, following) in [(Unit::Requests, Unit::Tokens), (Unit::Tokens, Unit::Micros)] {
+        ratios[following as usize] = ratios[following as usize].min(ratios[leading as usize]);
+    }
+    ratios
 }
 
 /// Scales one unit. Rounds down, and gives what is left over to the shards that lost most by rounding.

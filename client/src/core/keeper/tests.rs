@@ -142,7 +142,7 @@ fn sizes_are_scaled_down_to_what_a_gateway_may_have() {
     let three = [size(60, 600), size(30, 300), size(20, 200)];
     let ten = Amounts::NONE.with(Unit::Requests, 10);
     assert_eq!(scaled(&three, requests(110)), [Some([60, 600, 2]), Some([30, 300, 2]), Some([20, 200, 2])]);
-    assert_eq!(scaled(&three, ten), [Some([5, 600, 2]), Some([3, 300, 2]), Some([2, 200, 2])]);
+    assert_eq!(scaled(&three, ten), [Some([5, 55, 2]), Some([3, 27, 2]), Some([2, 18, 2])]);
     assert_eq!(
         scaled(&three, ten.with(Unit::Tokens, 55)),
         [Some([5, 30, 2]), Some([3, 15, 2]), Some([2, 10, 2])]
@@ -151,7 +151,7 @@ fn sizes_are_scaled_down_to_what_a_gateway_may_have() {
         scaled(&three, Amounts::NONE.with(Unit::Slots, 2)),
         [Some([60, 600, 1]), Some([30, 300, 1]), None]
     );
-    assert_eq!(scaled(&[size(9, 90); 4], requests(2)), [Some([1, 90, 2]), Some([1, 90, 2]), None, None]);
+    assert_eq!(scaled(&[size(9, 90); 4], requests(2)), [Some([1, 10, 2]), Some([1, 10, 2]), None, None]);
     assert_eq!(scaled(&three, requests(0)), [None, None, None]);
     let huge = [size(u64::MAX, u64::MAX); 3];
     assert_eq!(
@@ -162,6 +162,14 @@ fn sizes_are_scaled_down_to_what_a_gateway_may_have() {
             .sum::<u128>(),
         u64::MAX.into()
     );
+}
+
+#[test]
+fn a_shard_with_few_tokens_keeps_its_requests_and_takes_only_the_money_for_those_tokens() {
+    let amounts = |tokens, micros| requests(20).with(Unit::Tokens, tokens).with(Unit::Micros, micros);
+    let size = Size { whole: amounts(3_000, 60_000), least: requests(1).with(Unit::Tokens, 20) };
+    assert_eq!(scale(&[size], &Amounts::NONE.with(Unit::Tokens, 400)), [Some(amounts(400, 8_000))]);
+    assert_eq!(scale(&[size], &Amounts::NONE.with(Unit::Micros, 400)), [Some(amounts(3_000, 400))]);
 }
 
 #[test]

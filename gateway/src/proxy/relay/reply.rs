@@ -226,7 +226,10 @@ impl ReplyContext {
         }
         match self.shard.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
             // Only the ledger knows what is left of the quota.
-            Some(value) => drop(headers.insert("x-holdfast-shard", value)),
+            Some(value) => {
+                headers.insert("x-holdfast-shard", value);
+                self.remaining_quota.write_granted(&mut headers);
+            }
             None => self.remaining_quota.write(&mut headers),
         }
         headers

@@ -42,7 +42,7 @@ struct Observations {
     gateways: Vec<Source>,
     /// Capacity that gateways got in advance, and whose usage they have not reported.
     unreported_shards: Outcome<Vec<holdfast_client::v1::ShardEntry>>,
-    tenants_without_shard: Outcome<std::collections::BTreeSet<String>>,
+    tenants_without_shard: Outcome<shards::TenantsWithoutShard>,
     /// User names that still have capital letters, although `access.lower_case_users` is on.
     capitals: Outcome<names::NamesWithCapitals>,
     /// Freezes and overrides that spell a model differently from the plan's prices.

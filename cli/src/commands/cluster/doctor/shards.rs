@@ -2,7 +2,7 @@
 //!
 //! A gateway's metrics only count them, since its metrics need no credential. The usage record and the list of shards give the names.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::usage::is;
 use holdfast_client::{CallError, Client, v1};
@@ -18,7 +18,10 @@ use crate::settings::Settings;
 
 const MISSING: &str = "holdfast_gateway_shards_missing";
 
-const TENANTS_SHOWN_MAX: usize = 5;
+const TENANTS_SHOWN_MAX: usize = 20;
+
+/// By gateway.
+pub type TenantsWithoutShard = BTreeMap<String, BTreeSet<String>>;
 
 const ADVICE: &str = "The gateway's log names a limit that refuses a shard. Otherwise raise the route's `per_gateway_max`: it must hold \
                       one request of each tenant. See docs/concepts/emergency.md.";
@@ -27,19 +30,19 @@ const ADVICE: &str = "The gateway's log names a limit that refuses a shard. Othe
 pub async fn list_tenants_without_shard(
     settings: &Settings,
     gateways: &[Source],
-) -> Outcome<BTreeSet<String>> {
-    if count_missing(gateways) == 0 {
-        return Ok(BTreeSet::new());
+) -> Outcome<TenantsWithoutShard> {
+    if !lack_shards(gateways) {
+        return Ok(BTreeMap::new());
     }
     read(&calls::client(settings)?.with_stale_reads()).await.map_err(|error| calls::failure("doctor", error))
 }
 
-fn count_missing(gateways: &[Source]) -> u64 {
-    gateways.iter().filter_map(|gateway| gateway.page()?.value(MISSING)).sum::<f64>() as u64
+fn lack_shards(gateways: &[Source]) -> bool {
+    gateways.iter().filter_map(|gateway| gateway.page()?.value(MISSING)).any(|missing| missing > 0.0)
 }
 
-async fn read(client: &Client) -> Result<BTreeSet<String>, CallError> {
-    let Ok(plan) = Plan::parse(&client.plan(None).await?.document) else { return Ok(BTreeSet::new()) };
+async fn read(client: &Client) -> Result<TenantsWithoutShard, CallError> {
+    let Ok(plan) = Plan::parse(&client.plan(None).await?.document) else { return Ok(BTreeMap::new()) };
     let mut lacking = BTreeSet::new();
     for route in plan.routes.iter().filter(|route| route.on_unavailable == OnUnavailable::Shard) {
         let ttl_ms = route.emergency.as_ref().map_or(0, |emergency| emergency.ttl_ms);
@@ -67,28 +70,40 @@ async fn read(client: &Client) -> Result<BTreeSet<String>, CallError> {
             lacking.remove(&(shard.holder, shard.subject.unwrap_or_default().tenant, shard.route));
         }
         if after.is_none() {
-            return Ok(lacking.into_iter().map(|(_, tenant, _)| tenant).collect());
+            break;
         }
     }
+    let mut by_gateway = TenantsWithoutShard::new();
+    for (gateway, tenant, _) in lacking {
+        by_gateway.entry(gateway).or_default().insert(tenant);
+    }
+    Ok(by_gateway)
 }
 
 pub fn check(observed: &Observations, findings: &mut Findings) {
-    let missing = count_missing(&observed.gateways);
-    if missing == 0 {
+    if !lack_shards(&observed.gateways) {
         return;
     }
-    let mut text = format!(
-        "Emergency shards that gateways need and do not get: {missing}. In an outage, their requests get 503."
-    );
-    match &observed.tenants_without_shard {
-        Ok(tenants) if tenants.is_empty() => {}
-        Ok(tenants) => {
-            let shown =
-                Vec::from_iter(tenants.iter().take(TENANTS_SHOWN_MAX).map(|name| format!("{name:?}")));
-            let more = if tenants.len() > shown.len() { " and others" } else { "" };
-            text += &format!(" Tenants without a shard: {}{more}.", shown.join(", "));
-        }
-        Err(failure) => findings.add(Unchecked, &failure.problem, "Try `holdfast shard list`."),
+    let by_gateway = match &observed.tenants_without_shard {
+        Ok(by_gateway) => by_gateway,
+        Err(failure) => return findings.add(Unchecked, &failure.problem, "Try `holdfast shard list`."),
+    };
+    if by_gateway.is_empty() {
+        findings.add(
+            Warning,
+            "A gateway gets no emergency shard for some model, so an outage would stop those requests.",
+            ADVICE,
+        );
     }
-    findings.add(Warning, text, ADVICE);
+    for (gateway, tenants) in by_gateway {
+        let shown = Vec::from_iter(tenants.iter().take(TENANTS_SHOWN_MAX).map(|name| format!("{name:?}")));
+        let mut text = format!(
+            "An outage would stop these tenants, which have no emergency shard here: {}",
+            shown.join(", ")
+        );
+        if tenants.len() > shown.len() {
+            text += &format!(" and {} more", tenants.len() - shown.len());
+        }
+        findings.add_about(&format!("gateway {gateway}"), Warning, text + ".", ADVICE);
+    }
 }

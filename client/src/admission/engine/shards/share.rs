@@ -110,10 +110,22 @@ impl Shards {
         if sharing.logged.len() < SHARD_NOTICES_MAX && !sharing.logged.contains_key(&shard_request.subject) {
             sharing.logged.insert(shard_request.subject.clone(), now_ms);
             let ShardSubject { tenant, route, model, region } = &shard_request.subject;
+            // The ledger's message for this reason is meant for a request, and advises it to wait.
+            let why = match &failure.facts.rejection {
+                Some(held) if held.reason == Reason::Held => {
+                    format!(
+                        "the part of {} that shards may take has too few {} for one request",
+                        held.limit, held.unit
+                    )
+                }
+                _ => failure.to_string(),
+            };
             tracing::warn!(
-                tenant = tenant.as_str(), route = route.as_str(),
+                tenant = tenant.as_str(),
+                route = route.as_str(),
                 model = model.as_ref().map(|name| name.as_str()),
-                region = region.as_ref().map(|name| name.as_str()), why = %failure,
+                region = region.as_ref().map(|name| name.as_str()),
+                why,
                 "the ledger refused an emergency shard, so these requests get 503 while it is out of reach. The gateway asks again; \
                  docs/concepts/emergency.md says how much a limit gives"
             );
