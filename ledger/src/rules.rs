@@ -34,7 +34,8 @@
 //! | 15 | a limit, route or freeze matches the other names of a model too; a gateway's retry is known by its key alone;
 //! |   | the hold of a started reservation can be lowered; the plan keys `final` and `output_max`;
 //! |   | rates hold and book `rate_tokens`, may have `counts`, and their debt makes no event; a short deadline for attempts with slots |
-//! | 16 | the tier of a budget of tokens or money counts what is spent, and not what other requests hold |
+//! | 16 | the tier of a budget of tokens or money counts what is spent, and not what other requests hold;
+//! |   | a new value of a caller's label displaces an idle one; rows for refusals at a ceiling |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -270,6 +271,13 @@ pub const WAIT_TIMES: u32 = 15;
 
 /// The tier of a budget counts what its alerts count, and the least that the request needs.
 pub(crate) const SPENT_TIERS: u32 = 16;
+
+/// At `values_max`, a new value of a caller's label with `idle` displaces the one that has been idle longest.
+pub(crate) const DISPLACED_VALUES: u32 = 16;
+
+/// Traffic reports count the requests that a full ceiling has refused.
+#[doc(hidden)]
+pub const CEILING_REFUSALS: u32 = 16;
 
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: USAGE_RECORD, what: Cow::Borrowed("the usage record") };

@@ -31,9 +31,9 @@ pub struct ReportTraffic {
 pub struct NamedRefusals {
     /// Who has asked for what.
     pub who: Who,
-    /// The limit that has refused them.
+    /// The limit or the ceiling that has refused them.
     pub limit: Option<LimitId>,
-    /// Why; `None`: the model has no price.
+    /// Why a limit or a freeze has refused. `None`: the ceiling is full, or else the model has no price.
     pub reason: Option<Reason>,
     /// How many.
     pub requests: u64,

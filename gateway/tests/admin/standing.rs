@@ -163,22 +163,25 @@ async fn real_refusals_block_although_a_small_chat_would_pass() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_refusal_by_a_half_used_budget_is_shown_until_the_budget_changes() {
-    let company = Company::new().await;
-    let team = json!({"limit": "team", "tenant": "acme"});
-    company.set(team.clone(), "0.04 EUR").await;
-    company.spend("acme", "bob", 10, 20_000).await;
-    let ada = company.member("acme", "ada");
-    let (_, key) = company.own_key(&ada, "laptop").await;
-    let long = json!({"model": "large", "max_tokens": 1, "messages": [{"role": "user", "content": "word ".repeat(8_000)}]});
-    let bearer = format!("Bearer {key}");
-    let refused = company.gateway.post("/v1/chat/completions", &[("authorization", &bearer)], &long).await;
-    assert_eq!(refused.document()["error"]["reason"], "spent", "{}", refused.text);
-    eventually("the refusal is shown", async || {
-        (company.standing(&ada).await["blocks"][0]["refused"]["model"] == "large").then_some(())
-    })
-    .await;
-    company.set(team, "0.05 EUR").await;
-    assert_eq!(company.standing(&ada).await["blocks"], json!([]));
+    let refuse = async |words: usize, reason: &str| {
+        let company = Company::new().await;
+        let team = json!({"limit": "team", "tenant": "acme"});
+        company.set(team.clone(), "0.04 EUR").await;
+        company.spend("acme", "bob", 10, 20_000).await;
+        let ada = company.member("acme", "ada");
+        let bearer = format!("Bearer {}", company.own_key(&ada, "laptop").await.1);
+        let long = json!({"model": "large", "max_tokens": 1, "messages": [{"role": "user", "content": "word ".repeat(words)}]});
+        let refused =
+            company.gateway.post("/v1/chat/completions", &[("authorization", &bearer)], &long).await;
+        assert_eq!(refused.document()["error"]["reason"], reason, "{}", refused.text);
+        eventually("the refusal is shown", async || {
+            (company.standing(&ada).await["blocks"][0]["refused"]["model"] == "large").then_some(())
+        })
+        .await;
+        company.set(team, "0.06 EUR").await;
+        assert_eq!(company.standing(&ada).await["blocks"], json!([]));
+    };
+    tokio::join!(refuse(8_000, "spent"), refuse(15_000, "never fits"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,6 +13,7 @@ use crate::api::reservations::new_id;
 use crate::api::schemas::Schemas;
 use crate::client::chat;
 use crate::cluster::eventually;
+use crate::record::rows;
 use crate::world::{World, plan};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,6 +98,8 @@ async fn wrong_labels_are_named_and_change_nothing() {
     );
     assert!(refused.text.contains("4 values of the label run"), "{}", refused.text);
     assert_eq!(refused.headers["x-should-retry"], "false");
+    let row = rows(&gateway, "where=kind=refusals", 1).await.remove(0);
+    assert_eq!([&row["limit"], &row["reason"], &row["key"]], ["label_values", "full ceiling", "agent"]);
     assert_eq!(of_run("1").await.status, 200);
     let neighbour = gateway
         .begin("beta", &[("x-cost-centre", "cc-1"), ("x-run-id", "5")], &chat(json!({"max_tokens": 1})))

@@ -162,7 +162,7 @@ async fn a_call_that_costs_nothing_opens_no_value_of_a_label() {
     for (required, opened) in [(false, 0), (true, 1)] {
         let limits = format!(
             "  run: {{ scope: tenant+run, unit: requests, period: {{ limit: 50, every: lifetime }} }}\n{LIMITS}\
-             labels:\n  run: {{ from: caller, header: x-run-id, required: {required}, idle: 7d, values_max: {} }}\n",
+             labels:\n  run: {{ from: caller, header: x-run-id, required: {required}, values_max: {} }}\n",
             opened + 1
         );
         let world = World::new(&plan("", &limits)).await;

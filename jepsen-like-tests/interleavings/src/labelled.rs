@@ -116,7 +116,12 @@ fn company(family: usize, at: usize) -> Company {
     let idle_ms = Some([2_000, 30_000, 28_000, 50_000][family % 4]);
     let mut labels = vec![
         Label { required: turn % 8 == 5, ..label(Department) },
-        Label { idle_ms, values_max: [Some(2), Some(1), None][turn % 3], ..label(Run) },
+        // With both, new values would displace others, which the tally cannot predict. The ledger's model checks that.
+        if family % 3 == 2 {
+            Label { values_max: [Some(2), Some(1), None][turn % 3], ..label(Run) }
+        } else {
+            Label { idle_ms, ..label(Run) }
+        },
         Label {
             only: (turn % 4 == 3).then_some("atlas"),
             idle_ms: idle_ms.filter(|_| family > 3),

@@ -22,9 +22,9 @@ use crate::limits::{ID_AHEAD_MS, LABEL_BYTES_PER_COST};
 use crate::member::RetireMember;
 use crate::registry::WriteEntry;
 use crate::rules::{
-    ACT_EVENTS, DISPUTES, KEY_OPTIONS, LABELS_NEED, LOWERED_HOLDS, MEMBER_CHANGES, Need, RECORD_NEED,
-    REFUNDS, REGISTRY, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_holder, need_of_shards,
-    need_of_webhook, needs_version,
+    ACT_EVENTS, CEILING_REFUSALS, DISPUTES, KEY_OPTIONS, LABELS_NEED, LOWERED_HOLDS, MEMBER_CHANGES, Need,
+    RECORD_NEED, REFUNDS, REGISTRY, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_holder,
+    need_of_shards, need_of_webhook, needs_version,
 };
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
 use crate::traffic::ReportTraffic;
@@ -210,6 +210,8 @@ table::commands! {
         apply: Ok(book.apply_report_traffic(it)),
         needs: if it.named.is_empty() {
             needs_version(TRAFFIC_REPORTS, "a traffic report")
+        } else if it.named.iter().any(|refusals| refusals.reason.is_none() && refusals.limit.is_some()) {
+            needs_version(CEILING_REFUSALS, "a report of refusals at a ceiling")
         } else {
             Some(RECORD_NEED.clone())
         },

@@ -69,6 +69,6 @@ pub struct LiveValue {
     pub label: Labels,
     /// The lane of the lineages.
     pub lane: Lane,
-    /// When a request with the value was last admitted or ended, or one of its accounts adjusted, ms.
+    /// When a request with the value was last admitted or ended, or one of its accounts adjusted, ms. 0: a newer value has displaced it.
     pub used_ms: u64,
 }

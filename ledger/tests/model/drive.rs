@@ -86,6 +86,8 @@ struct Run<'s> {
     book: Book,
     twin: Book,
     follower: Book,
+    /// Shows the displaced values within an entry. Such a snapshot spoils the digest, so no other book can do that.
+    observer: Book,
     model: Model,
     answers: Vec<Answer>,
     /// All effects for a history index, each with its revision.
@@ -108,6 +110,7 @@ impl<'s> Run<'s> {
             book,
             twin,
             follower,
+            observer: Book::new(),
             model,
             answers,
             told,
@@ -145,6 +148,7 @@ impl<'s> Run<'s> {
         let preview = if header.epoch_bounds.is_empty() { self.preview(commands[0].as_ref()) } else { None };
         self.book.begin_entry(&header);
         self.twin.begin_entry(&header);
+        self.observer.begin_entry(&header);
         self.model.begin_entry(self.stamp_ms);
         for (at, command) in commands.iter().enumerate() {
             let Some(command) = command else { continue };
@@ -176,6 +180,11 @@ impl<'s> Run<'s> {
             self.model.book_is_full = is_full(&answer);
             let verdict = self.model.apply(command);
             compare_answer(&answer, &verdict, &self.model).map_err(|text| difference(at, text))?;
+            self.observer.apply(command);
+            if self.model.values.len() > 1 {
+                let displaced = list_displaced_values(&mut self.observer);
+                self.model.follow_displaced_values(&displaced).map_err(|text| difference(at, text))?;
+            }
             self.answers.push(answer);
             if self.book.revision() != self.model.revision {
                 return Err(difference(
@@ -186,6 +195,8 @@ impl<'s> Run<'s> {
         }
         self.book.end_entry();
         self.twin.end_entry();
+        self.observer.end_entry();
+        self.observer.drain_effects();
         let commands: Vec<Command> = commands.into_iter().flatten().collect();
         self.follower.apply_entry_quietly(&header, &commands);
         let effects = self.book.drain_effects();
@@ -347,6 +358,15 @@ impl<'s> Run<'s> {
             _ => Err(format!("at {at_ms} the book has {id} as {found:#?}\nand the model as {wanted:#?}")),
         }
     }
+}
+
+fn list_displaced_values(book: &mut Book) -> Vec<holdfast_ledger::labels::LiveValue> {
+    let snapshot = book.snapshot();
+    let displaced = snapshot.records().filter_map(|record| match record {
+        holdfast_ledger::record::Record::Value(_, value) if value.used_ms == 0 => Some(value),
+        _ => None,
+    });
+    displaced.collect()
 }
 
 /// Whether the book has found too many values of a label, in either lane.

@@ -191,6 +191,7 @@ fn book_and_model_agree_on_labels() {
         "match: refused by a tenant",
         "match: refused by a tier",
         "value: began anew",
+        "value: displaced",
         "value: ended",
         "value: ended as a whole",
         "value: kept by a boost",

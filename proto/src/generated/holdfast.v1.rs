@@ -605,7 +605,7 @@ pub struct NamedRefusals {
     /// The limit's id.
     #[prost(string, tag = "5")]
     pub limit: ::prost::alloc::string::String,
-    /// As in `RefusedTraffic`, or `no price`.
+    /// As in `RefusedTraffic`, or `no price`. Since rules version 16 also `full ceiling`, with the ceiling in `limit`.
     #[prost(string, tag = "6")]
     pub reason: ::prost::alloc::string::String,
     #[prost(uint64, tag = "7")]

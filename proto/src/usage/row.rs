@@ -24,7 +24,8 @@ use holdfast_ledger::{Amounts, Unit};
 use prost::Message;
 use prost::encoding::{fixed64, message};
 
-use super::{NO_PRICE, cost_of};
+use super::cost_of;
+use super::runs::name_reason;
 use crate::convert::events::encode_event;
 use crate::convert::labels::put_labels;
 use crate::fast::{Detail, put_receipt};
@@ -279,7 +280,7 @@ fn put_booking(out: &mut Vec<u8>, booking: &Booking, reversal: Option<&Reverse>,
         }
         BookingKind::Refusals { limit, reason, requests } => {
             put_text(out, field::LIMIT, limit.as_ref().map(|limit| limit.as_str()));
-            put_text(out, field::REASON, Some(reason.map_or(NO_PRICE, |reason| reason.as_str())));
+            put_text(out, field::REASON, Some(name_reason(limit.as_ref(), *reason)));
             put_number(out, field::REFUSED, *requests);
             UsageKind::Refusals
         }

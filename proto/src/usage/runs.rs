@@ -2,6 +2,7 @@
 //! and runs.
 
 use holdfast_ledger::Labels;
+use holdfast_ledger::answer::Reason;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::labels::KEY;
@@ -18,6 +19,18 @@ use crate::v1;
 
 /// The reason of refusals for a model without a price.
 pub const NO_PRICE: &str = "no price";
+
+/// The reason of refusals by a full ceiling. Their `limit` is its name.
+#[doc(hidden)]
+pub const FULL_CEILING: &str = "full ceiling";
+
+pub(super) fn name_reason(limit: Option<&LimitId>, reason: Option<Reason>) -> &'static str {
+    match (reason, limit) {
+        (Some(reason), _) => reason.as_str(),
+        (None, Some(_)) => FULL_CEILING,
+        (None, None) => NO_PRICE,
+    }
+}
 
 impl TryFrom<&v1::AddRunsRequest> for AddRuns {
     type Error = FieldError;
@@ -122,7 +135,7 @@ impl From<&NamedRefusals> for v1::NamedRefusals {
             key: who.labels.get(KEY).unwrap_or_default().to_owned(),
             model: encode_optional_name(who.model.as_ref()),
             limit: encode_optional_name(limit.as_ref()),
-            reason: reason.map_or(NO_PRICE, |reason| reason.as_str()).to_owned(),
+            reason: name_reason(limit.as_ref(), *reason).to_owned(),
             requests: *requests,
         }
     }
@@ -144,7 +157,9 @@ impl TryFrom<&v1::NamedRefusals> for NamedRefusals {
                 ..Who::default()
             },
             limit: limit.map_err(|error| FieldError::new("limit", error.to_string()))?,
-            reason: (reason != NO_PRICE).then(|| decode_reason(reason)).transpose()?,
+            reason: (reason != NO_PRICE && reason != FULL_CEILING)
+                .then(|| decode_reason(reason))
+                .transpose()?,
             requests: *requests,
         })
     }

@@ -4,6 +4,9 @@
 //!
 //! A value ends only if none of its lineages is in use. So an agent run that uses one model for a day keeps what it has
 //! spent on another model.
+//!
+//! A caller who chooses a value can begin a new one at any time. So if such a label has `idle`, its `values_max` refuses nobody.
+//! Instead a new value *displaces* the one that has been idle longest, which then ends as soon as it can.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +23,15 @@ use crate::exact::Exact;
 use crate::ids::TenantId;
 use crate::labels::{KEY, Labels, LineageId, LiveValue};
 use crate::limits::{IDLE_MS_UNDECLARED, VALUE_LINEAGES_PER_STEP_MAX};
+use crate::plan::{Label, LabelSource};
 use crate::record::{Lane, Lineage};
+use crate::rules::DISPLACED_VALUES;
+
+/// The `used_ms` of a displaced value: it counts as idle for ever, until it is used again.
+const DISPLACED_MS: u64 = 0;
+
+/// More than one, so that a tenant returns to its maximum after displaced values were used again.
+const DISPLACED_PER_NEW_VALUE_MAX: usize = 2;
 
 impl Row for LiveValue {
     const TAG: u8 = 72;
@@ -75,7 +86,28 @@ pub(crate) struct ValueIndex {
     by_names: Index,
     /// (row index of a value, row index of a lineage that has this value).
     lineages: BTreeSet<(u32, u32)>,
-    counts: BTreeMap<CounterKey, usize>,
+    counters: BTreeMap<CounterKey, ValueCounter>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct ValueCounter {
+    count: usize,
+    /// (`used_ms`, row index) of the values that are not displaced.
+    by_use: BTreeSet<(u64, u32)>,
+}
+
+impl ValueCounter {
+    fn add(&mut self, row_index: u32, used_ms: u64) {
+        self.count.increase(1);
+        if used_ms != DISPLACED_MS {
+            self.by_use.insert((used_ms, row_index));
+        }
+    }
+
+    fn remove(&mut self, row_index: u32, used_ms: u64) {
+        self.count.decrease(1);
+        self.by_use.remove(&(used_ms, row_index));
+    }
 }
 
 impl ValueIndex {
@@ -83,15 +115,16 @@ impl ValueIndex {
         self.lineages.range((value, 0)..=(value, u32::MAX)).map(|(_, lineage)| *lineage)
     }
 
-    fn count(&mut self, names: ValueNames<'_>, row_index: u32, counted: CountChange) {
-        let count = self.counts.entry(names.counter_key()).or_default();
+    fn count(&mut self, row: &LiveValue, row_index: u32, counted: CountChange) {
+        let names = ValueNames::from_row(row);
+        let counter = self.counters.entry(names.counter_key()).or_default();
         if counted == CountChange::Added {
-            count.increase(1);
+            counter.add(row_index, row.used_ms);
             return self.by_names.insert(names.hash(), row_index);
         }
-        count.decrease(1);
-        if *count == 0 {
-            self.counts.remove(&names.counter_key());
+        counter.remove(row_index, row.used_ms);
+        if counter.count == 0 {
+            self.counters.remove(&names.counter_key());
         }
         self.by_names.remove(names.hash(), row_index);
     }
@@ -118,11 +151,7 @@ impl Book {
         let is_new =
             self.find_value(ValueNames::from_row(&row)).is_none() && self.values.insert_at(row_index, row);
         if is_new {
-            self.derived.values.count(
-                ValueNames::from_row(self.values.get(row_index)),
-                row_index,
-                CountChange::Added,
-            );
+            self.derived.values.count(self.values.get(row_index), row_index, CountChange::Added);
         }
         is_new
     }
@@ -139,7 +168,8 @@ impl Book {
                     lane: key.lane,
                     used_ms: self.header.clock_ms,
                 });
-                self.derived.values.count(names, row_index, CountChange::Added);
+                self.derived.values.count(self.values.get(row_index), row_index, CountChange::Added);
+                self.displace_values(names, row_index);
                 row_index
             });
             self.derived.values.lineages.insert((value, lineage));
@@ -152,7 +182,7 @@ impl Book {
             let Some(value) = self.find_value(names) else { continue };
             self.derived.values.lineages.remove(&(value, lineage));
             let Some(other) = self.derived.values.lineage_indexes(value).next() else {
-                self.derived.values.count(names, value, CountChange::Removed);
+                self.derived.values.count(self.values.get(value), value, CountChange::Removed);
                 self.values.remove(value);
                 continue;
             };
@@ -171,7 +201,44 @@ impl Book {
         for label in labels.iter().filter(|(name, _)| *name != KEY) {
             let found = self.find_value(ValueNames { tenant, label, lane });
             if let Some(row_index) = found.filter(|row_index| self.values.get(*row_index).used_ms != now_ms) {
-                self.values.get_mut(row_index).used_ms = now_ms;
+                self.set_used_ms(row_index, now_ms);
+            }
+        }
+    }
+
+    fn set_used_ms(&mut self, row_index: u32, used_ms: u64) {
+        let row = self.values.get_mut(row_index);
+        if let Some(counter) = self.derived.values.counters.get_mut(&ValueNames::from_row(row).counter_key())
+        {
+            counter.remove(row_index, row.used_ms);
+            counter.add(row_index, used_ms);
+        }
+        row.used_ms = used_ms;
+    }
+
+    fn find_label(&self, names: ValueNames<'_>) -> Option<&Label> {
+        self.plan()?.plan.labels.get(names.label.0)
+    }
+
+    fn displaces_values(&self, label: &Label) -> bool {
+        self.header.rules_version >= DISPLACED_VALUES
+            && label.source == LabelSource::Caller
+            && label.idle_ms.is_some()
+    }
+
+    /// Makes room for a new value, if its label allows that.
+    fn displace_values(&mut self, names: ValueNames<'_>, new_index: u32) {
+        let Some(label) = self.find_label(names).filter(|label| self.displaces_values(label)) else { return };
+        let Some(counter) = self.derived.values.counters.get(&names.counter_key()) else { return };
+        let excess = counter.by_use.len().saturating_sub(label.values_max).min(DISPLACED_PER_NEW_VALUE_MAX);
+        let others =
+            counter.by_use.iter().map(|(_, row_index)| *row_index).filter(|other| *other != new_index);
+        let displaced: SmallVec<[u32; DISPLACED_PER_NEW_VALUE_MAX]> = others.take(excess).collect();
+        for value in displaced {
+            self.set_used_ms(value, DISPLACED_MS);
+            let lineage = self.derived.values.lineage_indexes(value).next();
+            if let Some(lineage) = lineage {
+                self.schedule_check_at_value_end(lineage);
             }
         }
     }
@@ -179,17 +246,11 @@ impl Book {
     /// Refuses a new lineage that would give its tenant more values of a label than the plan allows.
     pub(crate) fn check_new_values(&self, key: &LineageId) -> Result<(), Refusal> {
         for names in ValueNames::list_for_lineage(key).filter(|names| self.find_value(*names).is_none()) {
-            let Some(label) = self.plan().and_then(|published| published.plan.labels.get(names.label.0))
-            else {
+            let Some(label) = self.find_label(names).filter(|label| !self.displaces_values(label)) else {
                 continue;
             };
-            if self
-                .derived
-                .values
-                .counts
-                .get(&names.counter_key())
-                .is_some_and(|count| *count >= label.values_max)
-            {
+            let counter = self.derived.values.counters.get(&names.counter_key());
+            if counter.is_some_and(|counter| counter.count >= label.values_max) {
                 return Err(Refusal::TooManyValues {
                     label: names.label.0.to_owned(),
                     most: label.values_max,
@@ -250,7 +311,7 @@ impl Book {
     /// Compares the index with the values and the lineages.
     pub(crate) fn are_values_right(&self) -> bool {
         let mut lineages = BTreeSet::new();
-        let mut counts = BTreeMap::<CounterKey, usize>::new();
+        let mut counters = BTreeMap::<CounterKey, ValueCounter>::new();
         for (row_index, row) in self.lineages.iter() {
             for names in ValueNames::list_for_lineage(&row.key) {
                 let Some(value) = self.find_value(names) else { return false };
@@ -259,11 +320,11 @@ impl Book {
         }
         let index = &self.derived.values;
         for (row_index, row) in self.values.iter() {
-            counts.entry(ValueNames::from_row(row).counter_key()).or_default().increase(1);
+            counters.entry(ValueNames::from_row(row).counter_key()).or_default().add(row_index, row.used_ms);
             if index.lineage_indexes(row_index).next().is_none() {
                 return false;
             }
         }
-        (&lineages, &counts) == (&index.lineages, &index.counts)
+        (&lineages, &counters) == (&index.lineages, &index.counters)
     }
 }

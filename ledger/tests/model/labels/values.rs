@@ -1,5 +1,7 @@
 //! Values of labels in the model: when one ends, and whether a tenant has too many.
 
+use holdfast_ledger::labels::LiveValue;
+use holdfast_ledger::plan::{Label, LabelSource};
 use holdfast_ledger::record::Lane;
 
 use crate::lineage::{Balance, Fact};
@@ -21,7 +23,50 @@ fn has(key: &Key, (lane, _, subject): &Value) -> bool {
     key.lane == *lane && subject.covers(&key.subject)
 }
 
+fn displaces_values(label: &Label) -> bool {
+    label.source == LabelSource::Caller && label.idle_ms.is_some()
+}
+
 impl Model {
+    /// Follows the book in which values new ones have displaced, since that depends on the unused values that it has dropped. A value
+    /// is displaced only if its tenant has enough others, and no other one has surely been idle for longer.
+    pub fn follow_displaced_values(&mut self, displaced: &[LiveValue]) -> Result<(), String> {
+        let is_displaced = |(lane, _, subject): &Value| {
+            displaced.iter().any(|row| {
+                row.lane == *lane
+                    && subject.get(Dimension::Tenant) == Some(row.tenant.as_str())
+                    && subject.labels() == row.label
+            })
+        };
+        let mut new = Vec::from_iter(
+            self.values.clone().into_iter().filter(|(value, used_ms)| *used_ms > 0 && is_displaced(value)),
+        );
+        new.sort_by_key(|(_, used_ms)| *used_ms);
+        for (value, used_ms) in new {
+            self.values.insert(value.clone(), 0);
+            let is_peer = |(other, other_ms): &(&Value, &u64)| {
+                (other.0, other.1, other.2.get(Dimension::Tenant))
+                    == (value.0, value.1, value.2.get(Dimension::Tenant))
+                    && **other_ms > 0
+            };
+            let peers = Vec::from_iter(self.values.iter().filter(is_peer));
+            let label = self.plan().and_then(|plan| plan.labels.get(value.1.label()?));
+            let is_needed =
+                label.is_some_and(|label| displaces_values(label) && peers.len() >= label.values_max);
+            let is_oldest =
+                peers.iter().all(|(other, other_ms)| **other_ms >= used_ms || !self.is_surely_live(other));
+            if !is_needed || !is_oldest {
+                return Err(format!("{value:?} is displaced beside {peers:?}"));
+            }
+            self.seen.insert("value: displaced");
+        }
+        Ok(())
+    }
+
+    fn is_surely_live(&self, value: &Value) -> bool {
+        self.keeper_of(value).is_some() || self.used_lineages(value) > 0
+    }
+
     /// Notes a booking on a lineage. Its values are live from now on.
     pub fn begin_values(&mut self, key: &Key) {
         for value in values_of(&key.subject, key.lane) {
@@ -101,12 +146,15 @@ impl Model {
     /// The book may drop a lineage that equals a new one at any time, and a value with its last lineage. Where that decides, the model
     /// follows [`Model::book_is_full`].
     pub fn has_too_many_values(&mut self, keys: &[Key]) -> bool {
-        let is_surely_live = |value: &Value| self.keeper_of(value).is_some() || self.used_lineages(value) > 0;
+        let is_surely_live = |value: &Value| self.is_surely_live(value);
         let (mut is_refused, mut is_beside_full) = (false, false);
         for value in keys.iter().flat_map(|key| values_of(&key.subject, key.lane)) {
             let Some(label) = self.plan().and_then(|plan| plan.labels.get(value.1.label()?)) else {
                 continue;
             };
+            if displaces_values(label) {
+                continue;
+            }
             let others = self
                 .values
                 .keys()

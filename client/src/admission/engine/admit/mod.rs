@@ -116,6 +116,11 @@ impl Admission {
         {
             self.traffic.count_refusal(request, labels, rejection);
         }
+        if let Refusal::Busy(full) = refusal
+            && let Some(ceiling) = full.facts.metadata.get("ceiling")
+        {
+            self.traffic.count_at_ceiling(request, labels, ceiling);
+        }
         // Log refusals for wrong labels. The usage record has no row for them, and often only an operator can help, for
         // example if a new tenant lacks a required label.
         if let Refusal::Invalid(no) = refusal

@@ -24,8 +24,8 @@ use holdfast_proto::ledger::plan::{
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::rules::{
-    FINAL_PRICES, KEYED_RETRIES, LOWERED_HOLDS, NEXT_ATTEMPTS, PROVIDER_QUOTAS, RATE_TOKENS, RECORD_NEED,
-    REGISTRY, UPSTREAM_ALERTS, WAIT_TIMES,
+    CEILING_REFUSALS, FINAL_PRICES, KEYED_RETRIES, LOWERED_HOLDS, NEXT_ATTEMPTS, PROVIDER_QUOTAS,
+    RATE_TOKENS, RECORD_NEED, REGISTRY, UPSTREAM_ALERTS, WAIT_TIMES,
 };
 use holdfast_proto::ledger::shard::ShardSubject;
 use holdfast_proto::ledger::{SentLabels, Unit};
@@ -190,6 +190,10 @@ impl Policy {
     /// Whether the details of a request may have `waited_ms`.
     pub fn has_waited_ms(&self) -> bool {
         self.rules_version >= WAIT_TIMES
+    }
+
+    pub(crate) fn has_ceiling_refusals(&self) -> bool {
+        self.rules_version >= CEILING_REFUSALS
     }
 
     /// Whether gateways may report outages of upstreams.

@@ -61,7 +61,10 @@ impl RecentRows {
                 answered_models.iter().any(|model| row.model.is_empty() || *model == &row.model);
             if row.refused == 0 {
                 answered_models.push(&row.model);
-            } else if row.reason == "spent" && !is_duplicate && !was_answered_later {
+            } else if matches!(row.reason.as_str(), "spent" | "never fits")
+                && !is_duplicate
+                && !was_answered_later
+            {
                 open.push(OpenRefusal { row, has_later_answer: !answered_models.is_empty() });
             }
         }

@@ -8,6 +8,7 @@
 //! | answered | not counted: the record has them | by tenant and model |
 //! | refused by a limit or a freeze | by tenant, limit and reason; also by user, key and their model | by tenant, limit and reason |
 //! | for a model without a price | by tenant, user, key and model | not counted |
+//! | refused at a ceiling | by tenant, user, key and ceiling | not counted |
 //!
 //! Each sum is a *row*. Three ceilings bound the number of rows, one for each level of detail: rows with a caller, rows
 //! with a model or a limit, and rows with only a tenant. If a ceiling has no room, the request counts in a row with
@@ -25,7 +26,7 @@ use holdfast_proto::ledger::ids::{LimitId, ModelName, TenantId, UserId};
 use holdfast_proto::ledger::labels::KEY;
 use holdfast_proto::ledger::plan::TokenClasses;
 use holdfast_proto::ledger::{Amounts, SentLabels, Unit};
-use holdfast_proto::usage::NO_PRICE;
+use holdfast_proto::usage::{FULL_CEILING, NO_PRICE};
 use holdfast_proto::v1::{AnsweredTraffic, NamedRefusals, RefusedTraffic, ReportTrafficRequest};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -94,6 +95,8 @@ enum RowKind {
     Refused(Option<LimitId>, Reason),
     /// Requests for a model without a price. `None`: the request names none, or there was no room for it.
     Unpriced(Option<ModelName>),
+    /// Requests that this ceiling has refused.
+    AtCeiling(LimitId),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -185,6 +188,15 @@ impl Traffic {
         }
     }
 
+    /// Counts a request that a full ceiling has refused.
+    pub(crate) fn count_at_ceiling(&self, request: &Request, labels: &SentLabels, ceiling: &str) {
+        if self.policy.borrow().as_ref().is_some_and(|policy| policy.has_ceiling_refusals())
+            && let Ok(ceiling) = LimitId::of_rejection(ceiling)
+        {
+            self.add_refusal(request, labels, RowKind::AtCeiling(ceiling));
+        }
+    }
+
     fn add_refusal(&self, request: &Request, labels: &SentLabels, kind: RowKind) {
         let mut row = Row::new(&request.tenant, kind);
         if self.has_record() {
@@ -263,6 +275,7 @@ impl Traffic {
                 RowKind::Unpriced(unpriced_model) => {
                     (to_text(unpriced_model), String::new(), NO_PRICE.to_owned())
                 }
+                RowKind::AtCeiling(ceiling) => (String::new(), ceiling.to_string(), FULL_CEILING.to_owned()),
             };
             if has_record {
                 let user = to_text(user);

@@ -31,6 +31,7 @@ const REASONS = new Map([
   ["debt", "Earlier requests used more than the limit had. It admits again when that is repaid."],
   ["frozen", "A freeze stops all requests until somebody lifts it."],
   ["no price", "The plan has no price for the model. Use another, or ask an operator to add it."],
+  ["full ceiling", "Holdfast keeps only so many of these, such as values of a label. If it lasts, ask an operator to raise that maximum."],
 ]);
 
 /** @param {Sums["by"]} by */
