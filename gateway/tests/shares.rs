@@ -54,7 +54,7 @@ async fn with_followers(plan: &str) -> (World, [usize; 2]) {
     (World::with(cluster, plan).await, [(leader + 1) % 3, (leader + 2) % 3])
 }
 
-async fn metric(gateway: &RunningGateway, name: &str, ceiling: &str) -> u64 {
+pub async fn metric(gateway: &RunningGateway, name: &str, ceiling: &str) -> u64 {
     let page = gateway.get("/metrics", &[]).await.text;
     let series = format!("holdfast_gateway_ceiling_{name}{{ceiling=\"{ceiling}\"}} ");
     page.lines().find_map(|line| line.strip_prefix(&series)).expect(&series).parse().unwrap()

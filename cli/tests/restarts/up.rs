@@ -358,6 +358,20 @@ fn any_agent_gets_a_shorter_answer_and_its_session_is_a_run() {
 }
 
 #[test]
+fn a_chat_for_claude_goes_to_anthropic_unless_a_server_of_ones_own_comes_first() {
+    for (variable, upstream) in [("AZURE_OPENAI_ENDPOINT", "anthropic"), ("OPENAI_BASE_URL", "openai")] {
+        let (home, anthropic) = (Home::new(), Provider::start());
+        let mut command = home.up("sk");
+        command.env_remove("OPENAI_API_KEY").env_remove("OPENAI_BASE_URL");
+        command.env(variable, &home.provider.url).env("ANTHROPIC_BASE_URL", &anthropic.url);
+        let (_up, key) = (home.start(command), home.key());
+        assert_eq!(home.post(CHAT, &key, &chat("claude-opus-5", false, json!({}))).status, 200);
+        assert!(home.rows().contains(&format!("\"upstream\":\"{upstream}\"")));
+        assert_eq!(home.provider.seen.count() + anthropic.seen.count(), 1);
+    }
+}
+
+#[test]
 fn what_is_wrong_is_said_with_what_to_do() {
     let home = Home::new();
     let says = |words: &str, adjust: &dyn Fn(&mut Command) -> &mut Command| {
@@ -489,7 +503,7 @@ fn doctor_names_a_tenant_that_gets_no_shard() {
         eventually("doctor has seen the shards", || {
             home.post("/v1/chat/completions", &key, &chat);
             let report = home.ask(&["doctor"]).stdout;
-            let is_named = report.contains(r#"Tenants without a shard: \"web\"."#);
+            let is_named = report.contains(r#"no emergency shard here: \"web\"."#);
             (is_named == is_missing).then_some(()).ok_or(report)
         });
     }

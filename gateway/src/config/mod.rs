@@ -186,6 +186,7 @@ impl Configuration for GatewayConfig {
         sample.envoy.counts = vec![EnvoyCount { key, value, unit: EnvoyUnit::Tokens, reported: true }];
         let upstream = Upstream {
             models: vec!["gpt-*".into()],
+            models_in_openai_api: vec!["claude-*".into()],
             aliases: BTreeMap::from([("*".into(), "gpt-5.2".into())]),
             tenant_keys: BTreeMap::from([("*".into(), "ACME_OPENAI_KEY".into())]),
             tenant_key_files: BTreeMap::from([("*".into(), "acme.key".into())]),

@@ -26,6 +26,8 @@ pub struct Upstream {
     pub dialect: Dialect,
     /// Patterns of the models that this upstream serves, written as in a plan; empty: all.
     pub models: Vec<String>,
+    /// For the dialect `anthropic`: patterns of the models that it also serves in OpenAI's API.
+    pub models_in_openai_api: Vec<String>,
     /// If true, this upstream never gets a model that another upstream names, even if that upstream fails. `None` acts
     /// as `false`, but causes a warning if this upstream takes all models and comes before one that names models.
     pub other_models: Option<bool>,
@@ -125,6 +127,12 @@ pub enum Sdk {
     Azure,
 }
 
+const OPENAI: &str = "api.openai.com";
+
+/// How the names of a maker's models begin, and the host of its service, which has no model of another maker.
+const MAKERS: [(&str, &str); 3] =
+    [("gpt-", OPENAI), ("claude-", "api.anthropic.com"), ("gemini-", "generativelanguage.googleapis.com")];
+
 impl Default for Upstream {
     fn default() -> Self {
         Upstream {
@@ -132,6 +140,7 @@ impl Default for Upstream {
             url: "http://127.0.0.1:9000".into(),
             dialect: Dialect::default(),
             models: Vec::new(),
+            models_in_openai_api: Vec::new(),
             other_models: None,
             aliases: BTreeMap::new(),
             weight: 0,
@@ -182,7 +191,39 @@ impl CompletionBound {
 impl Upstream {
     /// Whether this upstream supports an API.
     pub(crate) fn speaks(&self, api: &Api) -> bool {
+        self.dialect.apis().contains(&api) || !self.models_in_openai_api.is_empty()
+    }
+
+    /// Whether it has all of an API. It may speak another one for some models, and stores nothing in that one.
+    pub(crate) fn has_whole_api(&self, api: &Api) -> bool {
         self.dialect.apis().contains(&api)
+    }
+
+    /// Whether the API is no obstacle for a model that it serves.
+    pub(crate) fn speaks_for(&self, api: &Api, name: &str) -> bool {
+        let model = self.model_for(name);
+        self.has_whole_api(api)
+            || self.models_in_openai_api.iter().any(|pattern| pattern_matches(pattern, model))
+    }
+
+    /// Whether it is a maker's own service, and the model is another maker's. Such a prompt must not leave for that company, unless
+    /// `models` names it.
+    pub(crate) fn is_foreign_model(&self, model: &str) -> bool {
+        let name = model.rsplit('/').next().unwrap_or(model).to_ascii_lowercase();
+        let Some((_, maker)) = MAKERS.iter().find(|(beginning, _)| name.starts_with(beginning)) else {
+            return false;
+        };
+        let Ok(url) = self.url.parse::<hyper::Uri>() else { return false };
+        let host = url.host().unwrap_or_default().to_ascii_lowercase();
+        let is_azure_openai =
+            self.dialect == Dialect::default() && (self.url_of_sdk == Some(Sdk::Azure) || is_azure_url(&url));
+        let own_maker = if is_azure_openai {
+            Some(OPENAI)
+        } else {
+            MAKERS.iter().map(|(_, known)| *known).find(|known| *known == host)
+        };
+        own_maker.is_some_and(|own| own != *maker)
+            && !self.named_patterns().any(|pattern| pattern_matches(pattern, model))
     }
 
     /// The first API that it supports.
@@ -319,6 +360,7 @@ impl GatewayConfig {
             let hides = |earlier: &&Upstream| {
                 earlier.other_models.is_none()
                     && earlier.takes_all_models()
+                    && !later.named_patterns().all(|pattern| earlier.is_foreign_model(pattern))
                     && later.dialect.apis().iter().any(|api| earlier.speaks(api))
             };
             let hiding = self.upstreams[..at].iter().filter(hides);
@@ -428,6 +470,26 @@ pub(crate) fn is_version(segment: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_makers_service_gets_no_model_of_another_maker() {
+        for (url, model, is_foreign) in [
+            ("https://api.openai.com/v1", "claude-opus-5", true),
+            ("https://api.openai.com/v1", "anthropic/claude-opus-5", true),
+            ("https://api.openai.com/v1", "gpt-5", false),
+            ("https://api.openai.com/v1", "o3", false),
+            ("https://own.openai.azure.com/openai/v1", "gemini-2.5-pro", true),
+            ("https://api.anthropic.com", "gpt-5", true),
+            ("https://api.anthropic.com", "claude-opus-5", false),
+            ("https://openrouter.ai/api/v1", "claude-opus-5", false),
+        ] {
+            // `import litellm` writes this pattern for a wildcard.
+            for models in [vec![], vec!["*".to_owned()]] {
+                let upstream = Upstream { url: url.into(), models, ..Upstream::default() };
+                assert_eq!(upstream.is_foreign_model(model), is_foreign, "{url}: {model}");
+            }
+        }
+    }
 
     #[test]
     fn a_star_stands_only_at_the_end_of_a_pattern() {

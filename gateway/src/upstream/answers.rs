@@ -158,15 +158,7 @@ impl Upstream {
     }
 
     fn describe_whole_names(&self, api: &Api) -> Vec<Value> {
-        let describe = |name: &String| {
-            let mut model = (api.unlisted_model)();
-            model["id"] = name.as_str().into();
-            if let Some(shown) = model.get_mut("display_name") {
-                *shown = name.as_str().into();
-            }
-            model
-        };
-        self.list_whole_names().map(describe).collect()
+        self.list_whole_names().map(|name| describe_by_name(api, name)).collect()
     }
 
     async fn fetch_models(
@@ -178,6 +170,35 @@ impl Upstream {
         if self.config.hosted.is_some() {
             return Ok(self.describe_whole_names(api));
         }
+        if !self.config.has_whole_api(api) {
+            return self.fetch_in_other_api(tenant, api, self.config.main_api()).await;
+        }
+        let listed = self.fetch_list(head, tenant, api).await;
+        // Anthropic answers chats in OpenAI's API, but lists its models only in its own.
+        if let Err(ListError { status: 400 | 401, .. }) = listed
+            && let Some(other) = self.config.dialect.apis().iter().find(|other| **other != api)
+        {
+            return self.fetch_in_other_api(tenant, api, other).await.or(listed);
+        }
+        listed
+    }
+
+    /// Fetches the list in the API `other`, and describes its models in `api`.
+    async fn fetch_in_other_api(
+        &self,
+        tenant: &TenantId,
+        api: &Api,
+        other: &Api,
+    ) -> Result<Vec<Value>, ListError> {
+        let listed = self.fetch_list(&make_list_request(other), tenant, other).await?;
+        Ok(listed
+            .iter()
+            .filter_map(|model| model["id"].as_str())
+            .map(|name| describe_by_name(api, name))
+            .collect())
+    }
+
+    async fn fetch_list(&self, head: &Parts, tenant: &TenantId, api: &Api) -> Result<Vec<Value>, ListError> {
         let body = self.fetch(head, Bytes::new(), tenant, api).await?;
         models_in(&body).ok_or_else(|| ListError {
             status: 200,
@@ -227,6 +248,15 @@ impl Upstream {
         let listed = listed.unwrap_or_else(|_| Err("it does not answer in time".to_owned()));
         listed.map_err(|problem| ListError { status, problem })
     }
+}
+
+fn describe_by_name(api: &Api, name: &str) -> Value {
+    let mut model = (api.unlisted_model)();
+    model["id"] = name.into();
+    if let Some(shown) = model.get_mut("display_name") {
+        *shown = name.into();
+    }
+    model
 }
 
 fn make_list_request(api: &Api) -> Parts {

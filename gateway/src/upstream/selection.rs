@@ -113,9 +113,11 @@ impl Upstreams {
         {
             return Ok(self.all.clone());
         }
+        let unsupported_error = || {
+            ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", config.describe_unsupported_api(Some(api)))
+        };
         if self.list_supporting(api, affinity).next().is_none() {
-            let detail = config.describe_unsupported_api(Some(api));
-            return Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail));
+            return Err(unsupported_error());
         }
         if let Some(model) = model {
             return self.for_model(api, model.as_str(), affinity);
@@ -136,11 +138,17 @@ impl Upstreams {
         // Otherwise use the first upstream that supports the API and is not excluded by `other_models`. If all are
         // excluded, `for_model` makes the error.
         let may_take = |upstream: &&Arc<Upstream>| {
-            body_model.as_ref().is_none_or(|body_model| !self.is_left_to_others(upstream, &body_model.model))
+            let is_excluded = |body_model: &ModelField| {
+                self.is_left_to_others(upstream, &body_model.model)
+                    || upstream.config.is_foreign_model(&body_model.model)
+            };
+            (affinity.stored_at.is_some() || upstream.config.has_whole_api(api))
+                && !body_model.as_ref().is_some_and(is_excluded)
         };
         match (self.list_supporting(api, affinity).find(may_take), &body_model) {
             (None, Some(body_model)) => self.for_model(api, &body_model.model, affinity),
-            (first, _) => Ok(first.into_iter().cloned().collect()),
+            (None, None) => Err(unsupported_error()),
+            (Some(first), _) => Ok(vec![Arc::clone(first)]),
         }
     }
 
@@ -156,7 +164,7 @@ impl Upstreams {
     ) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
         let mut candidates: Vec<_> = self
             .list_supporting(api, affinity)
-            .filter(|upstream| self.serves(upstream, model))
+            .filter(|upstream| self.serves(upstream, model) && upstream.config.speaks_for(api, model))
             .cloned()
             .collect();
         // If one of the candidates has encrypted a part of the request, keep only that one.
@@ -177,10 +185,15 @@ impl Upstreams {
         model: &str,
         affinity: UpstreamAffinity,
     ) -> ErrorAnswer {
-        let mut patterns: Vec<&str> = Vec::new();
+        let mut patterns: Vec<String> = Vec::new();
         let configs = self.list_supporting(api, affinity).map(|upstream| &upstream.config);
-        for pattern in configs.flat_map(|config| config.models.iter().chain(config.aliases.keys())) {
-            if !patterns.contains(&pattern.as_str()) {
+        let list_names = |config: &'_ crate::config::Upstream| {
+            let models =
+                if config.has_whole_api(api) { &config.models } else { &config.models_in_openai_api };
+            Vec::from_iter(models.iter().chain(config.aliases.keys()).cloned())
+        };
+        for pattern in configs.flat_map(list_names) {
+            if !patterns.contains(&pattern) {
                 patterns.push(pattern);
             }
         }
@@ -190,6 +203,11 @@ impl Upstreams {
             Some(_) => format!(
                 "the upstream that stores what this request continues does not take the model {model_text:?}; it takes {patterns}"
             ),
+            None if patterns.is_empty() => {
+                format!(
+                    "this gateway has no model {model_text:?} on this path; its operator can add an upstream for the model's maker"
+                )
+            }
             None => format!("this gateway has no model {model_text:?} on this path; it has {patterns}"),
         };
         let serves_in_other_api =
@@ -208,6 +226,7 @@ impl Upstreams {
         upstream.config.aliases.contains_key(name)
             || (upstream.takes_model(name)
                 && !is_alias_of_others()
+                && !upstream.config.is_foreign_model(name)
                 && !self.is_left_to_others(upstream, name))
     }
 

@@ -12,35 +12,52 @@ use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::BUSY_WAIT_MS_MIN;
 
-/// A slot that a request has taken before its admission. If the request is refused, its tenant is charged nothing.
+/// A slot that a request has taken before its admission.
 pub(crate) struct FreeSlot {
     upstream: Arc<Upstream>,
-    slot: KeptSlot,
+    slot: EarlySlot,
+}
+
+enum EarlySlot {
+    /// It was free. If the request is refused, its tenant is charged nothing.
+    Kept(KeptSlot),
+    /// The request has waited for its turn.
+    Awaited(Slot),
 }
 
 impl FreeSlot {
-    /// `None` if the request would have to wait, or if the upstream keeps failing or has asked such requests to wait.
-    pub(crate) fn try_take(
-        upstream: &Arc<Upstream>,
-        kind: &RequestKind,
-        model: &str,
-        tokens: u64,
-    ) -> Option<FreeSlot> {
-        if upstream.has_open_breaker(kind, model)
-            || upstream.waits.applies_to(model, &kind.path, tokens, Instant::now())
-        {
-            return None;
-        }
-        Some(FreeSlot { slot: upstream.scheduler.keep_slot()?, upstream: Arc::clone(upstream) })
+    /// `None` if the request would have to wait.
+    pub(crate) fn try_take(upstream: &Arc<Upstream>) -> Option<FreeSlot> {
+        Some(FreeSlot {
+            slot: EarlySlot::Kept(upstream.scheduler.keep_slot()?),
+            upstream: Arc::clone(upstream),
+        })
+    }
+
+    pub(crate) fn from_turn(upstream: &Arc<Upstream>, slot: Slot) -> FreeSlot {
+        FreeSlot { slot: EarlySlot::Awaited(slot), upstream: Arc::clone(upstream) }
+    }
+
+    pub(crate) fn is_at(&self, upstream: &Arc<Upstream>) -> bool {
+        Arc::ptr_eq(upstream, &self.upstream)
     }
 
     /// Uses the slot, if it belongs to this upstream.
     pub(crate) fn start(self, upstream: &Arc<Upstream>, turn: &Turn) -> Option<Slot> {
-        Arc::ptr_eq(upstream, &self.upstream).then(|| self.slot.start(turn))
+        self.is_at(upstream).then(|| match self.slot {
+            EarlySlot::Kept(kept) => kept.start(turn),
+            EarlySlot::Awaited(slot) => slot,
+        })
     }
 }
 
 impl Upstream {
+    /// False if it keeps failing, or has asked such requests to wait.
+    pub(crate) fn is_ready_for(&self, kind: &RequestKind, model: &str, tokens: u64) -> bool {
+        !self.has_open_breaker(kind, model)
+            && !self.waits.applies_to(model, &kind.path, tokens, Instant::now())
+    }
+
     pub(crate) async fn wait_for_slot(&self, turn: &Turn) -> Result<Slot, ErrorAnswer> {
         match lazy_timeout(Duration::from_millis(self.config.turn_ms), self.scheduler.turn(turn.clone()))
             .await

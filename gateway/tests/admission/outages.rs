@@ -166,7 +166,7 @@ async fn bodies_get_memory_or_wait() {
     let ask = async |tenant| gateway.post("/v1/chat/completions", &[("x-tenant", tenant)], &large).await;
     let (waited, refused) = tokio::join!(ask("beta"), async {
         eventually("the large one waits for its turn", async || {
-            (world.line("beta", None, "tokens").await.held > 0).then_some(())
+            (crate::shares::metric(&gateway, "used", "body_bytes").await > 60_000).then_some(())
         })
         .await;
         let refused = ask("gamma").await;
@@ -338,7 +338,7 @@ async fn a_route_may_be_open_while_the_ledger_is_away() {
 
 /// The ledger fails between the reservation of a request and its start.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_route_lets_through_what_was_held_already() {
+async fn an_open_route_lets_through_what_has_waited_for_its_turn() {
     let requests = "  requests: { scope: tenant, unit: requests, period: { limit: 100, every: day } }\n";
     let mut world = World::new(&plan("    on_unavailable: open\n", requests)).await;
     let gateway =
@@ -346,7 +346,7 @@ async fn an_open_route_lets_through_what_was_held_already() {
     let slow = || gateway.chat("acme", json!({"max_tokens": 9, "metadata": {"stand_in_delay_ms": 2000}}));
     let (first, second, ()) = tokio::join!(slow(), slow(), async {
         eventually("one runs and the other one waits for its turn", async || {
-            (world.line("acme", None, "requests").await.held == 2).then_some(())
+            (world.seen.count() == 1).then_some(())
         })
         .await;
         world.cluster.stop(0);

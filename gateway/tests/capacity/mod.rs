@@ -11,6 +11,7 @@ mod order;
 mod providers;
 mod quotas;
 mod rates;
+mod upstream_slots;
 mod waiting;
 
 use serde_json::{Value, json};

@@ -6,6 +6,7 @@ mod allowed;
 mod fallbacks;
 mod final_prices;
 mod foreign;
+mod makers;
 mod names;
 mod output_max;
 mod sharing;

@@ -51,6 +51,19 @@ async fn send(gateway: &RunningGateway, method: &str, path: &str, tenant: &str) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_response_that_the_provider_has_accepted_holds_no_slot() {
+    let parallel = "  parallel: { scope: tenant, unit: slots, concurrency: 1 }\n";
+    let world = World::new(&plan("", &format!("{TOKENS}{parallel}"))).await;
+    let gateway = world.gateway("a", never_asks).await;
+    for _ in 0..3 {
+        begin(&gateway, "acme", json!({"stand_in_tokens_per_s": 1})).await;
+    }
+    assert_eq!(gateway.chat("acme", json!({})).await.status, 200);
+    assert!(world.line("acme", None, "tokens").await.held > 3 * 3_000);
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn the_gateway_asks_until_a_response_has_ended() {
     let world = World::new(&plan("", TOKENS)).await;

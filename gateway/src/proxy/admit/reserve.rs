@@ -10,7 +10,7 @@ use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::{
     AdmissionWaiter, AdmitOptions, Grant, OutageFallback, Owner, Refusal,
 };
-use holdfast_client::{ReservationId, Unit};
+use holdfast_client::{ReservationId, Turn, Unit};
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::plan::{Price, Route};
@@ -47,6 +47,18 @@ pub(crate) struct GroupRequest {
     pub(crate) rates: Option<Box<RateRequest>>,
     /// Set if the request may wait for a quota. Each reserve then names its next attempt.
     quota: Option<Box<QuotaRequest>>,
+}
+
+impl GroupRequest {
+    /// What the schedulers of the upstreams need.
+    pub(crate) fn make_turn(&self, policy: &Policy) -> Turn {
+        Turn {
+            tenant: self.request.tenant.clone(),
+            weight: policy.weight(&self.request.tenant),
+            priority: policy.route_for(&self.request).map_or(0, |route| route.priority),
+            cost: self.parsed.estimate.total().max(1),
+        }
+    }
 }
 
 /// An admitted request that is not running yet.
@@ -163,15 +175,24 @@ impl RoutedRequest {
         parsed
     }
 
-    /// Takes a slot at the first upstream before the admission, so that one call of the ledger can both reserve and
-    /// start the request. `None` if no slot is free, or if one of the conditions below forbids this.
-    pub(crate) fn take_free_slot(&self, group_request: &GroupRequest, first: &Candidate) -> Option<FreeSlot> {
+    /// Whether the request takes its slot at the first upstream before its admission. It then holds nothing while it waits for that slot.
+    ///
+    /// A request that will probably be refused asks the ledger first. So does one that stands in a line, or it would lose its place.
+    pub(crate) fn takes_slot_first(&self, group_request: &GroupRequest, first: &Candidate) -> bool {
+        let IncomingRequest { kind, labels, .. } = &self.incoming;
+        !self.waiter.as_ref().is_some_and(AdmissionWaiter::has_waited)
+            && self.store.services.admission.expects_to_admit(&group_request.request, labels)
+            && first.upstream.is_ready_for(kind, first.model(), group_request.parsed.estimate.total().max(1))
+    }
+
+    /// Whether one call of the ledger can both reserve and start a request that has its slot.
+    pub(crate) fn may_start_at_once(&self, group_request: &GroupRequest, first: &Candidate) -> bool {
         let services = &self.store.services;
-        let IncomingRequest { key, policy, labels, .. } = &self.incoming;
+        let IncomingRequest { key, policy, .. } = &self.incoming;
         let keeps_model =
             |route: &Route| route.degrade.light.models.is_empty() && route.degrade.heavy.models.is_empty();
         // An idempotency key may belong to an earlier reservation.
-        let may_start = key.is_none()
+        key.is_none()
             // Lists of batches and files are sorted by the ids of their reservations. A start in one call uses an id
             // that was prepared in advance, which is a little older.
             && !group_request.stored.as_deref().is_some_and(StoredCall::is_about_batches)
@@ -179,16 +200,6 @@ impl RoutedRequest {
             && (services.upstreams.is_only_one || policy.route_for(&group_request.request).is_some_and(keeps_model))
             // It may have to wait for the quota of the provider.
             && limits_on(policy, first).is_empty()
-            && services.admission.expects_to_admit(&group_request.request, labels);
-        if !may_start {
-            return None;
-        }
-        FreeSlot::try_take(
-            &first.upstream,
-            &self.incoming.kind,
-            first.model(),
-            group_request.parsed.estimate.total().max(1),
-        )
     }
 
     /// Reserves the amounts once, so that the request can go to `candidate`. With `at_once`, the ledger starts the reservation

@@ -1,14 +1,21 @@
 //! The first step: reserves for the next candidate, and says what follows if the ledger does not admit it.
 
+use std::time::Instant;
+
 use axum::http::StatusCode;
+use holdfast_client::Turn;
 
 use super::history::History;
 use super::payer::Payer;
+use crate::answer::ErrorAnswer;
 use crate::proxy::admit::RoutedRequest;
 use crate::proxy::admit::reserve::{AdmittedRequest, GroupRequest, RefusalOrWait};
 use crate::proxy::relay::reply::ResponseSender;
 use crate::proxy::state::CurrentProxy;
-use crate::proxy::wait::{Interruption, LineWait, NextReserve, Pause, StoppedCandidate};
+use crate::proxy::wait::{
+    Interruption, LineWait, NextReserve, Pause, SlotWait, StoppedCandidate, wait_for_slot,
+};
+use crate::upstream::FreeSlot;
 use crate::upstream::candidates::Candidate;
 
 /// The result of one reserve.
@@ -16,10 +23,16 @@ pub(super) enum Admission {
     Granted(Box<AdmittedRequest>),
     /// Another reserve follows at once.
     Again,
-    /// Another reserve follows after this pause.
-    Wait(Box<Pause>),
+    /// Another reserve follows after this wait.
+    Wait(Box<Obstacle>),
     /// All candidates have been refused, or have failed.
     NoCandidate,
+}
+
+/// What a request waits for. It holds nothing meanwhile.
+pub(super) enum Obstacle {
+    Limit(Pause),
+    Slot(Candidate, Turn),
 }
 
 /// What lasts from one reserve to the next.
@@ -30,6 +43,8 @@ pub(super) struct Admitter {
     /// The request for each group that was not admitted.
     estimates: Vec<GroupRequest>,
     line: LineWait,
+    /// The slot that the request has waited for.
+    slot: Option<FreeSlot>,
 }
 
 /// Whether a request that has waited could be judged like a new one.
@@ -41,7 +56,13 @@ enum Refresh {
 
 impl Admitter {
     pub(super) fn new(current: CurrentProxy) -> Admitter {
-        Admitter { current, has_reserved: false, estimates: Vec::new(), line: LineWait::default() }
+        Admitter {
+            current,
+            has_reserved: false,
+            estimates: Vec::new(),
+            line: LineWait::default(),
+            slot: None,
+        }
     }
 
     /// Sends at most one reserve.
@@ -51,43 +72,90 @@ impl Admitter {
         history: &mut History,
         payer: &mut Payer,
     ) -> Admission {
+        let awaited_slot = self.slot.take();
         let has_reserved = std::mem::replace(&mut self.has_reserved, true);
         if has_reserved
             && routed.waiter.is_some()
             && !routed.candidates.is_empty()
             && let Refresh::Postponed(pause) = Box::pin(self.refresh(routed, history)).await
         {
-            return Admission::Wait(Box::new(pause));
+            return Admission::Wait(Box::new(Obstacle::Limit(pause)));
         }
         let Some(candidate) = self.line.choose_next(&mut routed.candidates) else {
             count_refusal(routed, history, payer);
             self.finish(routed);
             return Admission::NoCandidate;
         };
-        match self.reserve(routed, &candidate).await {
-            Ok(admitted) => {
+        let own = match self.take_estimate(routed, &candidate).await {
+            Ok(own) => own,
+            Err(refusal) => {
+                return Box::pin(self.follow_up(
+                    routed,
+                    history,
+                    payer,
+                    candidate,
+                    RefusalOrWait::Refused(refusal),
+                ))
+                .await;
+            }
+        };
+        let mut free = awaited_slot.filter(|slot| slot.is_at(&candidate.upstream));
+        if free.is_none() && routed.takes_slot_first(&own, &candidate) {
+            free = FreeSlot::try_take(&candidate.upstream);
+            if free.is_none() {
+                let turn = own.make_turn(&routed.incoming.policy);
+                self.estimates.push(own);
+                return Admission::Wait(Box::new(Obstacle::Slot(candidate, turn)));
+            }
+        }
+        let at_once = free.is_some() && routed.may_start_at_once(&own, &candidate);
+        match routed.reserve(&own, &candidate, at_once).await {
+            Ok((grant, rate_hold)) => {
                 history.was_admitted = true;
                 history.errors.forget_uncounted_refusal();
-                routed.candidates.commit_to(&admitted.own.group);
+                routed.candidates.commit_to(&own.group);
                 self.finish(routed);
-                Admission::Granted(admitted)
+                Admission::Granted(Box::new(AdmittedRequest { own, grant, rate_hold, free }))
             }
             Err(not_admitted) => {
+                drop(free);
+                self.estimates.push(own);
                 Box::pin(self.follow_up(routed, history, payer, candidate, not_admitted)).await
             }
         }
     }
 
-    /// Waits in line until the next reserve is due.
+    /// Waits until the next reserve is due.
     pub(super) async fn wait(
         &mut self,
-        pause: Box<Pause>,
+        obstacle: Box<Obstacle>,
         routed: &mut RoutedRequest,
+        history: &mut History,
         payer: &Payer,
         caller: &mut ResponseSender,
     ) -> Result<(), Interruption> {
-        routed.candidates.unassign();
-        Box::pin(self.line.pause(*pause, routed.services(), &routed.incoming, payer.exists(), caller)).await
+        match *obstacle {
+            Obstacle::Limit(pause) => {
+                routed.candidates.unassign();
+                Box::pin(self.line.pause(pause, routed.services(), &routed.incoming, payer.exists(), caller))
+                    .await
+            }
+            Obstacle::Slot(candidate, turn) => {
+                let began = Instant::now();
+                let SlotWait { slot, waited } =
+                    Box::pin(wait_for_slot(&candidate.upstream, &turn, routed.services(), caller)).await?;
+                history.add_slot_wait(waited);
+                match slot {
+                    Ok(slot) => self.slot = Some(FreeSlot::from_turn(&candidate.upstream, slot)),
+                    Err(error) => {
+                        self.line.forget_candidates();
+                        routed.candidates.remove(&candidate);
+                        history.record_busy(&routed.candidates, &candidate, error, began);
+                    }
+                }
+                Ok(())
+            }
+        }
     }
 
     /// Brings the request up to date. If a new one would be refused, no candidate is left.
@@ -111,22 +179,14 @@ impl Admitter {
         Refresh::Done
     }
 
-    async fn reserve(
+    async fn take_estimate(
         &mut self,
         routed: &mut RoutedRequest,
         candidate: &Candidate,
-    ) -> Result<Box<AdmittedRequest>, RefusalOrWait> {
-        let own = match self.estimates.iter().position(|own| own.group == candidate.group) {
-            Some(at) => self.estimates.swap_remove(at),
-            None => routed.estimate(candidate).await.map_err(RefusalOrWait::Refused)?,
-        };
-        let free = routed.take_free_slot(&own, candidate);
-        match routed.reserve(&own, candidate, free.is_some()).await {
-            Ok((grant, rate_hold)) => Ok(Box::new(AdmittedRequest { own, grant, rate_hold, free })),
-            Err(not_admitted) => {
-                self.estimates.push(own);
-                Err(not_admitted)
-            }
+    ) -> Result<GroupRequest, ErrorAnswer> {
+        match self.estimates.iter().position(|own| own.group == candidate.group) {
+            Some(at) => Ok(self.estimates.swap_remove(at)),
+            None => routed.estimate(candidate).await,
         }
     }
 
@@ -156,7 +216,7 @@ impl Admitter {
         };
         match next {
             NextReserve::AtOnce => Admission::Again,
-            NextReserve::After(pause) => Admission::Wait(Box::new(pause)),
+            NextReserve::After(pause) => Admission::Wait(Box::new(Obstacle::Limit(pause))),
             NextReserve::Without(full) => {
                 for StoppedCandidate { candidate, since, busy, .. } in full {
                     candidates.remove(&candidate);

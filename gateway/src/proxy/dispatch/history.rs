@@ -1,6 +1,6 @@
 //! What has happened to a request so far, over all its rounds.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use holdfast_client::admission::engine::{AdmissionWaiter, Refusal};
 use holdfast_client::{ReservationId, v1};
@@ -139,6 +139,11 @@ impl History {
             status: status.into(),
             duration_ms: u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX),
         });
+    }
+
+    pub(super) fn add_slot_wait(&mut self, waited: Duration) {
+        let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
+        self.slot_wait_ms = self.slot_wait_ms.saturating_add(waited_ms);
     }
 
     /// Adds to the trail of a round what has happened outside that round.

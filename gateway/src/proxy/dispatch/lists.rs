@@ -214,6 +214,7 @@ fn list_offered_models(routed: &RoutedRequest, upstream: &Upstream, mut listed: 
     listed.retain(|model| model["id"].as_str().is_some_and(|id| !config.aliases.contains_key(id)));
     let is_offered = |id: &str| {
         routed.services().upstreams.serves(upstream, id)
+            && config.speaks_for(routed.incoming.api, id)
             && routed.models.allowed.find_refusing_list(id, config.model_for(id)).is_none()
             && !lacks_price(routed, config.model_for(id))
     };

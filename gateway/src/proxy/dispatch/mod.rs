@@ -86,10 +86,12 @@ async fn run(
             Admission::Granted(admitted) => admitted,
             Admission::Again => continue,
             Admission::NoCandidate => break,
-            Admission::Wait(pause) => match admitter.wait(pause, routed, payer, &mut caller).await {
-                Ok(()) => continue,
-                Err(interruption) => break history.record_setback(interruption.into(), routed),
-            },
+            Admission::Wait(obstacle) => {
+                match admitter.wait(obstacle, routed, history, payer, &mut caller).await {
+                    Ok(()) => continue,
+                    Err(interruption) => break history.record_setback(interruption.into(), routed),
+                }
+            }
         };
         // From here on the request holds something, so it must end in order even if the caller hangs up.
         task.detach(&admitted).await;

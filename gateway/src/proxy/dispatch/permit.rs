@@ -1,5 +1,5 @@
-//! Gets the two permits that a request needs before it is sent to an upstream: first room in the provider's quota, then
-//! a slot.
+//! Gets the two permits that a request needs before it is sent to an upstream: room in the provider's quota, and
+//! a slot. Most requests have taken the slot for their first attempt before their admission.
 //!
 //! A *spare* is the next working candidate for the same model name.
 //!
@@ -68,7 +68,8 @@ pub(super) async fn acquire_permit(
         let (candidate, quota) = match needs.quota.filter(|quota| quota.counts_at(&next)) {
             None => (next, None),
             Some(quota) => {
-                free = None;
+                // Under earlier rules, the request may now wait for the quota.
+                free.take_if(|_| !routed.incoming.policy.has_next_attempt());
                 match Box::pin(find_room(routed, history, next, quota, needs, caller)).await {
                     QuotaAnswer::Room(candidate, hold) => (candidate, hold),
                     QuotaAnswer::Full => continue,
@@ -87,8 +88,7 @@ pub(super) async fn acquire_permit(
         let SlotWait { slot, waited } =
             Box::pin(wait_for_slot(&candidate.upstream, turn, routed.services(), caller)).await?;
         if is_first {
-            let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
-            history.slot_wait_ms = history.slot_wait_ms.saturating_add(waited_ms);
+            history.add_slot_wait(waited);
         }
         match slot {
             Ok(slot) => return Ok(AttemptPermit { candidate, slot, quota, is_first }),

@@ -4,6 +4,7 @@
 use axum::http::header::HeaderMap;
 use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
+use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::ids::ModelName;
 
 use super::history::History;
@@ -75,7 +76,7 @@ async fn settle_answer(
     routed: &mut RoutedRequest,
     history: &History,
     mut round: Box<Round>,
-    execution: Execution,
+    mut execution: Execution,
     mut last: ReplyTail,
 ) {
     let services = routed.services();
@@ -93,6 +94,10 @@ async fn settle_answer(
         // The provider continues this work in the background, so the reservation is not settled here.
         services.replays.record_answer(routed.incoming.fingerprint);
         history.complete_trail(&mut round.tally.trail, routed);
+        // It may wait at the provider for hours. If the ledger does not take this, the slot returns with the settlement.
+        if !stored.is_about_batches() && routed.incoming.policy.can_lower_holds() {
+            Box::pin(execution.lower_hold(&services.admission, Amounts::NONE.with(Unit::Slots, 0))).await;
+        }
         match Box::pin(stored.follow(execution, location, &round.tally)).await {
             Ok(()) => Box::pin(stored.add_to_list()).await,
             Err(error) => {

@@ -63,12 +63,7 @@ pub(super) async fn start(
     let route = policy.route_for(request);
     let mut remaining_quota = RemainingQuota::from_grant(&admitted.grant, request)
         .in_style(Style::Api(admitted.own.parsed.form.spec().api));
-    let turn = Turn {
-        tenant: request.tenant.clone(),
-        weight: policy.weight(&request.tenant),
-        priority: route.map_or(0, |route| route.priority),
-        cost: admitted.own.parsed.estimate.total().max(1),
-    };
+    let turn = admitted.own.make_turn(&policy);
 
     // Make the body and wait for a slot. If that fails, cancel the hold.
     let (body, permit) = match prepare(routed, history, payer, &mut admitted, route, &turn, caller).await {
@@ -108,7 +103,8 @@ pub(super) async fn start(
         tally.trail.mark(Mark::Degraded);
     }
     if let Some(tokens) = granted {
-        remaining_quota.set_granted(tokens);
+        // Degrading may have lowered the maximum further.
+        remaining_quota.set_granted(tokens.min(parsed.estimate.completion / parsed.estimate.choices.max(1)));
     }
     let is_shortened = granted.is_some() || is_lowered;
     if is_shortened {

@@ -111,6 +111,9 @@ pub fn from_environment(listen: SocketAddr) -> Outcome<Vec<Upstream>> {
         };
         let mut upstream =
             Upstream { name: name.to_owned(), url, dialect, api_key_env, url_of_sdk, ..Upstream::default() };
+        if dialect == Dialect::Anthropic {
+            upstream.models_in_openai_api = vec!["claude-*".to_owned()];
+        }
         if name == GEMINI {
             upstream.url = format!("{}/v1beta/openai", upstream.url.trim_end_matches('/'));
             upstream.models = vec!["gemini-*".to_owned()];
