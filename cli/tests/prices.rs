@@ -77,6 +77,20 @@ fn prices_go_into_a_plan_file_and_the_rest_stays() {
 }
 
 #[test]
+fn fees_and_factors_that_the_list_lacks_stay() {
+    let folder = tempfile::tempdir().unwrap();
+    let [list, file] = ["list.json", "plan.yaml"].map(|name| folder.path().join(name));
+    let own = "each: { file_search_requests: 0.002 EUR }, discount: { batch: 50% }, when: { inference_geo=us: 110% }";
+    std::fs::write(&list, LIST).unwrap();
+    std::fs::write(&file, PLAN.replace("output: 9 EUR }", &format!("output: 9 EUR, {own} }}"))).unwrap();
+    let into = ["--into", file.to_str().unwrap(), "--rate", "1", "--json"];
+    assert_eq!(import(&list, &into).document()["changed"], 2);
+    let plan = std::fs::read_to_string(&file).unwrap();
+    assert!(plan.contains(&format!("output: 10 EUR, cache_write: 1.50 EUR, {own} }}")), "{plan}");
+    assert_eq!(import(&list, &into).document()["changed"], 0);
+}
+
+#[test]
 fn a_retired_model_gets_its_price_if_the_pattern_of_its_family_is_lower() {
     let folder = tempfile::tempdir().unwrap();
     let [list, file] = ["list.json", "plan.yaml"].map(|name| folder.path().join(name));

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::limits::FACTOR_PERCENT_MAX;
-use holdfast_ledger::plan::{CLASSES, Conditions, TOKEN_PARTS};
+use holdfast_ledger::plan::{self, CLASSES, Conditions, TOKEN_PARTS, TOKENS_PER_PRICE};
 
 /// The option that names the service tier.
 pub const SERVICE_TIER: &str = "service_tier";
@@ -260,6 +260,26 @@ impl Price {
         }
         self.tables.retain(|_, table| *table != Table::default());
         is_changed
+    }
+
+    /// Takes from a plan's price what this one says nothing about: fees for tools, and factors for options.
+    pub fn keep_unlisted(&mut self, before: &plan::Price) {
+        let listed_items: Vec<&str> = self.all_rates().flatten().map(|(item, _)| item.name()).collect();
+        for (name, rate) in &before.quantities {
+            if rate.is_fixed && name.ends_with("_requests") && !listed_items.contains(&name.as_str()) {
+                // The other names of items are constants. The command ends soon, so these few may stay in memory too.
+                self.base.rates.insert(Item::Each(name.clone().leak()), rate.per_million / TOKENS_PER_PRICE);
+            }
+        }
+        let listed_values: Vec<String> =
+            self.factors.keys().chain(self.tables.keys()).flat_map(Conditions::values).cloned().collect();
+        let tiers =
+            before.service_tiers.iter().map(|(tier, percent)| (make_condition(SERVICE_TIER, tier), *percent));
+        for (conditions, percent) in tiers.chain(before.factors.clone()) {
+            if !conditions.values().all(|value| listed_values.contains(value)) {
+                self.factors.insert(conditions, percent);
+            }
+        }
     }
 
     /// Multiplies all amounts that factors change. `millionths`: 1 100 000 adds a tenth.

@@ -152,6 +152,13 @@ pub(super) struct AnswerMetadata<'a> {
     pub(super) output: Option<&'a RawValue>,
     #[serde(borrow)]
     pub(super) tool_usage: Option<&'a RawValue>,
+    #[serde(borrow)]
+    pub(super) background_options: Option<&'a RawValue>,
+    /// `/v1/messages`: its blocks, and why it has ended.
+    #[serde(borrow)]
+    pub(super) content: Option<&'a RawValue>,
+    #[serde(borrow)]
+    pub(super) stop_details: Option<&'a RawValue>,
 }
 
 /// Whether a body is a provider's error object, or a list that contains one. Intermediate proxies use other formats.

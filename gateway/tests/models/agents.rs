@@ -78,7 +78,7 @@ async fn a_huge_limit_does_not_strand_the_end_of_a_budget() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_compaction_is_charged_and_gets_no_limit_that_the_provider_would_refuse() {
+async fn a_compaction_and_a_decision_are_charged_and_get_no_limit_that_the_provider_would_refuse() {
     let world = World::new(&budget("", "day", "")).await;
     let usage = json!({"input_tokens": 1_000, "output_tokens": 100, "total_tokens": 1_100});
     let provider = Provider::answering(json!({"object": "response.compaction", "usage": usage})).await;
@@ -86,8 +86,12 @@ async fn a_compaction_is_charged_and_gets_no_limit_that_the_provider_would_refus
     let body = json!({"model": "large", "input": "Hello"});
     answered(&gateway.post("/v1/responses/compact", &CODEX, &body).await);
     assert_eq!((world.used("acme", "money").await, provider.last().body), (7_500, body.clone()));
-    spend(&world, &gateway, 950_000).await;
-    assert_eq!(gateway.post("/v1/responses/compact", &CODEX, &body).await.status, 429);
+    answered(&gateway.post("/v1/decisions", &CODEX, &body).await);
+    assert_eq!((world.used("acme", "money").await, provider.last().body), (15_000, body.clone()));
+    spend(&world, &gateway, 942_500).await;
+    for path in ["/v1/responses/compact", "/v1/decisions"] {
+        assert_eq!(gateway.post(path, &CODEX, &body).await.status, 429, "{path}");
+    }
     answered(&gateway.post("/v1/responses", &CODEX, &body).await);
     assert!(provider.last().body["max_output_tokens"].as_u64().is_some_and(|most| most < 1_700));
 }

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use crate::llm::answer::{Answer, AnswerNames};
+use crate::llm::answer::{Answer, AnswerMetadata, AnswerNames};
 use crate::llm::json::FirstElements;
 use crate::llm::size::{OutputSize, SealedSize, Size};
 use crate::llm::stream::{Event, Meaning, Seen, read_as, step_of_part};
@@ -91,6 +91,10 @@ pub(super) fn read_event<'a>(event: &Event<'a>, _data: &'a [u8], seen: &mut Seen
         }
         other => other.strip_prefix("message_")?,
     };
+    if kind == "delta" {
+        let end: AnswerMetadata<'_> = read_as(event.delta);
+        seen.names.charges.note_stop(end.stop_details);
+    }
     Some(Meaning {
         // This delta only says why the answer ends.
         written: if kind == "delta" { Size::default() } else { event.delta_size() },

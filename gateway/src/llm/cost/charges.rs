@@ -10,16 +10,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{CODE_RUNS, FILE_SEARCHES, IMAGES, WEB_SEARCHES};
+use super::refusals::{Cause, Refusals};
+use super::{CODE_RUNS, COMPLETION_WINDOW, FILE_SEARCHES, IMAGES, WEB_SEARCHES};
 use crate::llm::answer::AnswerMetadata;
 use crate::llm::ended_response::{StoredMetered, StoredTokens};
-use crate::llm::json::{elements, parse_abridged};
+use crate::llm::json::{elements, find_members, parse_abridged, scalar};
+use crate::llm::stream::read_as;
 use crate::llm::usage::{self, COMPLETION_DETAILS, PROMPT_DETAILS, is_token_field, number};
 
 /// Bounds on what an upstream can make the gateway keep of one answer.
 const QUANTITIES_MAX: usize = 32;
 const DEPTH_MAX: usize = 3;
-pub(super) const NAME_CHARS_MAX: usize = 256;
+const NAME_CHARS_MAX: usize = 256;
 
 /// Members of a usage that are options of a price.
 const OPTIONS: [&str; 4] = ["service_tier", "speed", "inference_geo", "search_context_size"];
@@ -71,6 +73,9 @@ pub(crate) struct Charges {
     /// A container has one fee, however often it runs code.
     #[serde(skip)]
     containers: BTreeSet<String>,
+    /// Only messages have them, and the journal stores none.
+    #[serde(skip)]
+    pub(super) refusals: Refusals,
     /// Work with a bill of its own. Its tokens are in the sum of the answer.
     pub(super) attempts: Vec<Attempt>,
     /// The tokens of the picture tool, which are not in that sum.
@@ -98,6 +103,8 @@ struct Item {
     status: Value,
     action: Value,
     container_id: Value,
+    environment: Value,
+    trigger: Option<Cause>,
     quality: Value,
     size: Value,
 }
@@ -151,7 +158,7 @@ impl Iterations {
     }
 }
 
-fn truncate_name(name: &str) -> String {
+pub(super) fn truncate_name(name: &str) -> String {
     name.chars().take(NAME_CHARS_MAX).collect()
 }
 
@@ -213,6 +220,17 @@ impl Charges {
     pub(in crate::llm) fn note_answer(&mut self, metadata: &AnswerMetadata<'_>) {
         let tier = metadata.service_tier.and_then(|tier| serde_json::from_str::<&str>(tier.get()).ok());
         self.choose("service_tier", tier);
+        if let Some(options) = metadata.background_options {
+            let window =
+                find_members(options.get(), COMPLETION_WINDOW).last().map(scalar).unwrap_or_default();
+            self.choose(COMPLETION_WINDOW, window.as_str());
+        }
+        self.note_stop(metadata.stop_details);
+        if let Some(content) = metadata.content.filter(|_| !self.attempts.is_empty()) {
+            for block in elements(content.get()) {
+                self.note_fallback(&parse_abridged(block.as_bytes()).unwrap_or_default());
+            }
+        }
         // Most events of a stream have neither.
         if metadata.output.is_none() && metadata.tool_usage.is_none() {
             return;
@@ -240,16 +258,32 @@ impl Charges {
         }
     }
 
+    /// Reads the `stop_details` of a message.
+    pub(in crate::llm) fn note_stop(&mut self, details: Option<&RawValue>) {
+        self.refusals.note_end(&read_as(details));
+    }
+
+    fn note_fallback(&mut self, block: &Item) {
+        if block.kind == "fallback" {
+            self.refusals.note_fallback(block.trigger.as_ref().unwrap_or(&Cause::default()));
+        }
+    }
+
     /// Counts an item that has a fee. So a caller that hangs up before the usage comes pays it too.
     pub(in crate::llm) fn note_item(&mut self, item: &str) {
         let item: Item = parse_abridged(item.as_bytes()).unwrap_or_default();
+        self.note_fallback(&item);
         let is_search = item.kind == "server_tool_use" && item.name == "web_search";
+        // A shell that runs at the caller has no container.
+        let shell_container = item.environment["container_id"].as_str().filter(|_| item.kind == "shell_call");
         let of_kind = ITEMS.iter().find(|(kind, _)| item.kind == *kind).map(|(_, quantity)| *quantity);
-        let Some(quantity) = of_kind.or(is_search.then_some(WEB_SEARCHES)) else { return };
+        let quantity = of_kind.or(is_search.then_some(WEB_SEARCHES)).or(shell_container.map(|_| CODE_RUNS));
+        let Some(quantity) = quantity else { return };
         // Opening a page that was found is free.
         let is_free =
             quantity == WEB_SEARCHES && item.action["type"].as_str().is_some_and(|kind| kind != "search");
-        let container = item.container_id.as_str().filter(|_| self.containers.len() < QUANTITIES_MAX);
+        let container =
+            item.container_id.as_str().or(shell_container).filter(|_| self.containers.len() < QUANTITIES_MAX);
         if item.status == "failed"
             || is_free
             || container.is_some_and(|id| !self.containers.insert(truncate_name(id)))
@@ -266,6 +300,7 @@ impl Charges {
         for option in OPTIONS {
             self.choose(option, usage[option].as_str());
         }
+        self.refusals.lacks_output = usage["output_tokens"] == 0;
         for (name, tokens) in token_parts(usage) {
             raise(&mut self.quantities, name, tokens);
         }

@@ -1,10 +1,16 @@
 //! Finds the parts of a request that cost more than the plain tokens of its model. These are options, and tools that
 //! have a fee, such as a web search.
 
+use std::collections::BTreeMap;
+
 use holdfast_proto::ledger::plan::Metered;
 use serde_json::Value;
 
-use super::{CODE_RUNS, FILE_SEARCHES, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES, WEB_SEARCHES};
+use super::charges::truncate_name;
+use super::{
+    CODE_RUNS, COMPLETION_WINDOW, CONTAINER_MEMORY, FILE_SEARCHES, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES,
+    WEB_SEARCHES,
+};
 use crate::llm::body::{Body, to_whole_number};
 use crate::llm::json::{elements, find_members, members, scalar};
 
@@ -40,6 +46,7 @@ struct Entry {
     search_context_size: Value,
     quality: Value,
     size: Value,
+    memory_limit: Value,
 }
 
 fn entries<'a>(body: &'a Body, field: &str) -> impl Iterator<Item = Entry> + use<'a> {
@@ -50,6 +57,9 @@ fn entries<'a>(body: &'a Body, field: &str) -> impl Iterator<Item = Entry> + use
 fn entry(text: &str) -> Entry {
     let mut entry = Entry::default();
     for (name, value) in members(text) {
+        if matches!(name.as_str(), "container" | "environment") {
+            entry.memory_limit = find_members(value, CONTAINER_MEMORY).last().map(scalar).unwrap_or_default();
+        }
         *match name.as_str() {
             "type" => &mut entry.kind,
             "id" => &mut entry.id,
@@ -76,6 +86,15 @@ pub(in crate::llm) fn default_picture_model(body: &Body) -> Option<String> {
     tools(body).any(lacks_model).then(|| IMAGE_MODEL_DEFAULT.to_owned())
 }
 
+/// A container counts once for each gigabyte of its memory, as in OpenAI's prices.
+pub(super) fn scale_containers(quantities: &mut BTreeMap<String, u64>, requested: &Metered) {
+    let memory = requested.options.get(CONTAINER_MEMORY);
+    let gigabytes = memory.and_then(|memory| memory.strip_suffix('g')?.parse::<u64>().ok());
+    if let Some((containers, gigabytes)) = quantities.get_mut(CODE_RUNS).zip(gigabytes) {
+        *containers = containers.saturating_mul(gigabytes.max(1));
+    }
+}
+
 impl RequestExtras {
     pub(crate) fn from_body(body: &Body) -> RequestExtras {
         let raw = |field| body.raw(field).unwrap_or("null");
@@ -92,6 +111,11 @@ impl RequestExtras {
             "reasoning_mode",
             &find_members(raw("reasoning"), "mode").last().map(scalar).unwrap_or_default(),
         );
+        // It can only lower the price. So it needs no rule to be admitted, and does not change the hold.
+        let window = find_members(raw("background_options"), COMPLETION_WINDOW).last().map(scalar);
+        if let Some(window) = window.as_ref().and_then(Value::as_str) {
+            extras.assumed.options.insert(COMPLETION_WINDOW.to_owned(), truncate_name(window));
+        }
         let fast = entries(body, "fallbacks").find(|fallback| fallback.speed == "fast");
         extras.most.options.extend(fast.map(|_| ("speed".to_owned(), "fast".to_owned())));
 
@@ -116,6 +140,7 @@ impl RequestExtras {
     /// Notes the billed tools of the request, with their options.
     fn note_tools(&mut self, body: &Body) {
         for tool in tools(body) {
+            self.choose(CONTAINER_MEMORY, &tool.memory_limit);
             let kind = tool.kind.as_str().unwrap_or_default();
             let Some((_, quantity)) = TOOLS.iter().find(|(stem, _)| kind.starts_with(stem)) else { continue };
             self.most.quantities.insert((*quantity).to_owned(), to_whole_number(&tool.max_uses).unwrap_or(1));
@@ -124,11 +149,12 @@ impl RequestExtras {
             self.choose("size", &tool.size);
             self.choose(IMAGE_MODEL, &tool.model);
         }
+        scale_containers(&mut self.most.quantities, &self.assumed);
     }
 
     fn choose(&mut self, option: &str, value: &Value) {
         if let Some(value) = value.as_str() {
-            let value: String = value.chars().take(super::charges::NAME_CHARS_MAX).collect();
+            let value = truncate_name(value);
             self.most.options.insert(option.to_owned(), value.clone());
             self.assumed.options.insert(option.to_owned(), value);
         }

@@ -4,6 +4,7 @@
 mod charges;
 mod extras;
 mod pricing;
+mod refusals;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,12 @@ const WEB_SEARCHES: &str = "web_search_requests";
 const FILE_SEARCHES: &str = "file_search_requests";
 const CODE_RUNS: &str = "code_execution_requests";
 const IMAGES: &str = "images";
+
+/// The option that says how long a background response may take.
+const COMPLETION_WINDOW: &str = "completion_window";
+
+/// Not a price's option: the memory that the request names for a container, such as `4g`.
+const CONTAINER_MEMORY: &str = "memory_limit";
 
 /// Not a price's option: the model that the request names for its picture tool.
 const IMAGE_MODEL: &str = "image_model";

@@ -11,19 +11,30 @@ use holdfast_client::admission::engine::policy::{
     strip_date, sum_token_prices,
 };
 use holdfast_proto::ledger::plan::{
-    Bill, BillItem, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses,
+    Bill, BillItem, CLASSES, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses,
 };
 
-use super::{Charges, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES, RequestExtras};
+use super::extras::scale_containers;
+use super::{COMPLETION_WINDOW, Charges, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES, RequestExtras};
 use crate::llm::answer::{AnswerNames, read_named_answer};
 use crate::llm::media::image_tokens;
 use crate::llm::usage::subtract_tokens;
 use crate::llm::{Body, Form};
 
 /// Options that change a provider's prices, and their values that do not.
-const PRICED_OPTIONS: [&str; 3] = ["service_tier", "speed", "inference_geo"];
-const USUAL_VALUES: [&str; 9] =
-    ["", "auto", "default", "standard", "standard_only", "on_demand", "scale", "global", "not_available"];
+const PRICED_OPTIONS: [&str; 4] = ["service_tier", "speed", "inference_geo", COMPLETION_WINDOW];
+const USUAL_VALUES: [&str; 10] = [
+    "",
+    "soonest",
+    "auto",
+    "default",
+    "standard",
+    "standard_only",
+    "on_demand",
+    "scale",
+    "global",
+    "not_available",
+];
 
 /// Knows what a plan says about models.
 pub(crate) trait ModelResolver {
@@ -147,6 +158,7 @@ impl<'a> Pricing<'a> {
         let mut used =
             Metered { tokens: main_tokens, options: charges.options.clone(), ..self.assumed.clone() };
         used.quantities.extend(charges.counted.clone());
+        scale_containers(&mut used.quantities, self.assumed);
         used.quantities.extend(charges.quantities.clone());
 
         // The main part is billed at the price of the model that has answered. If that model is not certain, the most
@@ -160,6 +172,9 @@ impl<'a> Pricing<'a> {
         let pictures =
             if main_price.price.names(IMAGES) { None } else { self.bill_pictures(charges, &mut used) };
         let mut bill = self.bill_at(&main_price, &used);
+        if charges.refusals.frees_answer() {
+            waive_tokens(&mut bill);
+        }
         if is_unknown {
             mark(&mut bill, "model", &names.model);
         }
@@ -174,7 +189,12 @@ impl<'a> Pricing<'a> {
             let known = if model == names.model { Some(main_price.clone()) } else { self.price_of(model) };
             let is_known = known.is_some();
             let price = known.or_else(|| BilledPrice::from_plan(&self.plan.resolve(model)));
-            bill.add(self.bill_at(&price.unwrap_or_else(|| self.find_most_expensive(&part)), &part), model);
+            let mut of_attempt =
+                self.bill_at(&price.unwrap_or_else(|| self.find_most_expensive(&part)), &part);
+            if charges.refusals.frees_attempts() && attempt.tokens.completion() == 0 {
+                waive_tokens(&mut of_attempt);
+            }
+            bill.add(of_attempt, model);
             if !is_known {
                 mark(&mut bill, "model", model);
             }
@@ -365,6 +385,13 @@ impl<'a> Pricing<'a> {
         let best =
             fitting.max_by_key(|(requested, price)| (!is_other_date(requested), sum_token_prices(price)));
         best.map(|named| self.price_as_held(named))
+    }
+}
+
+/// Keeps the tokens as a record of what was used, at the price 0.
+fn waive_tokens(bill: &mut Bill) {
+    for item in bill.items.iter_mut().filter(|item| CLASSES.contains(&&*item.name)) {
+        item.price = Some(0);
     }
 }
 

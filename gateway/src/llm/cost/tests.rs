@@ -25,6 +25,7 @@ prices:
       discount: { flex: 50% }
       when:
         speed=fast: 600%
+        completion_window=8h: 60%
         inference_geo=us: 110%
         service_tier=priority: { input: 2 USD }
         search_context_size=low: { each: { web_search_requests: 0.005 USD } }
@@ -180,6 +181,84 @@ fn fees_are_found_wherever_providers_count_them() {
     assert_eq!(bill(json!({}), answer.clone()).cost(), 1_500 + 20_000 + 2_500 + 30_000);
     answer["tool_usage"] = json!({"web_search": {"num_requests": 1}});
     assert_eq!(bill(json!({}), answer).cost(), 1_500 + 10_000 + 2_500 + 30_000);
+}
+
+#[test]
+fn a_container_counts_once_for_each_gigabyte() {
+    let tools = json!([{"type": "code_interpreter", "container": {"type": "auto", "memory_limit": "16g"}}]);
+    let request = json!({"tools": tools});
+    assert_eq!(RequestExtras::from_body(&body(&request)).most.quantities[CODE_RUNS], 16);
+    let answer = |item: Value| json!({"output": [item], "usage": usage(json!({}))});
+    assert_eq!(bill(request, answer(json!({"type": "code_interpreter_call"}))).cost(), 1_500 + 480_000);
+
+    let shell = |environment: Value| answer(json!({"type": "shell_call", "environment": environment}));
+    assert_eq!(bill(json!({}), shell(json!({"container_id": "c"}))).cost(), 1_500 + 30_000);
+    assert_eq!(bill(json!({}), shell(json!({"type": "local"}))).cost(), 1_500);
+}
+
+#[test]
+fn a_completion_window_lowers_the_price_if_the_response_confirms_it() {
+    let options = |window: &str| json!({"background_options": {"completion_window": window}});
+    for (requested, answered, wanted, wanted_marks) in [
+        ("8h", "8h", 900, vec![]),
+        ("8h", "soonest", 1_500, vec![]),
+        ("24h", "24h", 1_500, vec!["completion_window=24h"]),
+    ] {
+        let mut answer = options(answered);
+        answer["usage"] = usage(json!({}));
+        let bill = bill(options(requested), answer);
+        assert_eq!((bill.cost(), marks(&bill)), (wanted, wanted_marks), "{requested} {answered}");
+    }
+    assert!(RequestExtras::from_body(&body(&options("24h"))).most.options.is_empty());
+}
+
+/// The cost of a message, which must be the same whole and as a stream.
+fn cost_of_message(content: Value, stop_details: Value, usage: Value) -> u64 {
+    let whole = json!({"content": content, "stop_details": stop_details, "usage": usage}).to_string();
+    let book = book();
+    let cost =
+        bill_of_answer(&book, Form::Messages, "small", &body(&json!({})), whole.as_bytes()).unwrap().cost();
+
+    let start = json!({"type": "message_start", "message": {"content": [], "stop_details": null,
+        "usage": {"input_tokens": 1_000, "output_tokens": u64::from(stop_details["category"] == "cyber")}}});
+    let blocks = content.as_array().unwrap().iter();
+    let blocks = blocks.map(|block| json!({"type": "content_block_start", "content_block": block}));
+    let end = json!({"type": "message_delta", "delta": {"stop_details": stop_details}, "usage": usage});
+    let mut seen = Seen::default();
+    for event in [start].into_iter().chain(blocks).chain([end]) {
+        seen.look(format!("data: {event}\n\n").as_bytes());
+    }
+    let price = &book.models["small"];
+    let assumed = Default::default();
+    let pricing =
+        Pricing { plan: &book, model: "small", price, is_final: false, others: &[], assumed: &assumed };
+    assert_eq!(pricing.bill(seen.usage.unwrap().classes, &seen.names, false).cost(), cost, "{whole}");
+    cost
+}
+
+#[test]
+fn a_refusal_costs_what_anthropic_bills() {
+    let refusal = |category: Option<&str>| json!({"type": "refusal", "category": category});
+    for (details, output, wanted) in [
+        (refusal(Some("cyber")), 0, 0),
+        (refusal(None), 0, 0),
+        (refusal(Some("bio")), 0, 1_000),
+        (refusal(Some("later")), 0, 1_000),
+        (refusal(Some("cyber")), 100, 1_500),
+        (Value::Null, 0, 1_000),
+    ] {
+        assert_eq!(cost_of_message(json!([]), details, usage(json!({"output_tokens": output}))), wanted);
+    }
+    let iterations = json!([
+        {"type": "message", "model": "big", "input_tokens": 1_000, "output_tokens": 0},
+        {"type": "fallback_message", "model": "small", "input_tokens": 1_000, "output_tokens": 100},
+    ]);
+    for (trigger, wanted) in
+        [(refusal(Some("cyber")), 1_500), (refusal(Some("bio")), 6_500), (Value::Null, 6_500)]
+    {
+        let content = json!([{"type": "fallback", "trigger": trigger}]);
+        assert_eq!(cost_of_message(content, Value::Null, usage(json!({"iterations": iterations}))), wanted);
+    }
 }
 
 #[test]

@@ -38,6 +38,7 @@ pub(super) static API: Api = Api {
             is_unread_post: true,
             ..BuiltInPath::new("/v1/responses/input_tokens", "models", Form::Plain)
         },
+        BuiltInPath::new("/v1/decisions", "chat.generate", Form::Responses),
         BuiltInPath::with_kind("/v1/images/generations", "images", Media(Images)),
         BuiltInPath::with_kind("/v1/images/edits", "images", Media(Images)),
         BuiltInPath::with_kind("/v1/images/variations", "images", Media(Images)),

@@ -17,9 +17,9 @@ use crate::llm::bound_completion;
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::Services;
 
-/// Whether the provider accepts a limit on the completion at this path. A compaction has none.
+/// Whether the provider accepts a limit on the completion at this path. A compaction and a decision have none.
 pub(super) fn takes_bound(path: &str) -> bool {
-    !path.ends_with("/responses/compact")
+    !["/responses/compact", "/decisions"].iter().any(|ending| path.ends_with(ending))
 }
 
 /// Sets the shortest completion that a request accepts. The first that says one decides: its header, its route, its path, or the

@@ -246,10 +246,19 @@ impl Setup {
         self.fallbacks.get(name).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a caller's list has the name that was asked for, or the name behind that alias.
+    /// Whether a caller's list has the name that was asked for, or the name behind that alias, with or without its date.
     pub fn allows(&self, caller: &Caller, candidate: &Candidate) -> bool {
         let Some(names) = self.allowed.get(&caller.key) else { return true };
-        names.contains(&candidate.requested_name) || names.contains(&candidate.sent_name)
+        let is_alias = |name: &str| {
+            self.upstreams.iter().flat_map(Upstream::list_aliases).any(|(alias, _)| alias == name)
+        };
+        let is_undated = |name: &String| {
+            let ending = candidate.sent_name.strip_prefix(name.as_str());
+            ending.is_some_and(|ending| ending.starts_with("-20")) && !is_alias(name)
+        };
+        names.contains(&candidate.requested_name)
+            || names.contains(&candidate.sent_name)
+            || names.iter().any(is_undated)
     }
 
     /// The names of the model that a provider gets as `sent_name`: that name, the price entries that are its forms, and the

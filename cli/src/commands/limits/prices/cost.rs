@@ -43,7 +43,7 @@ pub fn run(settings: &Settings, args: &Cost) -> Outcome {
         return Err(Failure::failed(format!("{} has no prices", args.plan.display())));
     };
     let extension = PlanExtension::read(&plan, &text);
-    let book = PriceList::new(book, &extension);
+    let book = PriceList::new(book, &extension).for_bills(Some(currency));
     for (index, line) in std::io::stdin().lock().lines().enumerate() {
         let line_failure =
             |problem: String| Failure::failed(format!("line {} of standard input: {problem}", index + 1));

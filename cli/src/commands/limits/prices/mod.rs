@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use holdfast_client::admission::engine::policy::strip_date;
 use holdfast_gateway::review::edit::without_entries;
 use holdfast_ledger::Plan;
 use holdfast_ledger::limits::{PLAN_BYTES_MAX, PRICES_PER_PLAN_MAX};
@@ -37,7 +38,8 @@ pub enum Command {
     Import(Import),
     /// Fetch a public price list, show what changes, and apply it to the active plan
     ///
-    /// Without --provider, it takes the models of OpenAI, Anthropic and Gemini. Their prices in the plan are replaced; other models stay.
+    /// Without --provider, it takes the models of OpenAI, Anthropic and Gemini. Their prices in the plan are replaced. What the
+    /// list lacks stays.
     Update(update::Update),
     /// Say what a gateway would book for responses of a provider
     ///
@@ -185,6 +187,11 @@ impl Selection {
                 Some(region) => model.move_to(region),
                 None if model.regions.is_empty() => {}
                 None => notes.add(Reason::Regions, &model.name, ""),
+            }
+            let find_entry = |name: &str| target?.plan.prices.as_ref()?.models.get(&*pattern_of(name));
+            // A date without an entry has the price of its plain name.
+            if let Some(before) = find_entry(&model.name).or_else(|| find_entry(strip_date(&model.name)?)) {
+                model.price.keep_unlisted(before);
             }
         }
         let lines: BTreeMap<String, Line> = models

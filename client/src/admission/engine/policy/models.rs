@@ -9,6 +9,7 @@ use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{ModelList, Plan, Price};
 
 use super::names::list_names;
+use super::prices::strip_snapshot;
 use super::{ModelSettings, NamedRequest, Policy, PriceList, ResolvedModel, empty_cache, resolve};
 
 /// What the policy caches about a provider's model.
@@ -33,12 +34,15 @@ impl AllowedModels {
     }
 
     /// The first list that allows neither the requested name nor the provider's model, with the list's name. An entry
-    /// for `model` does not count if that name is an alias that leads only to other models.
+    /// also allows the snapshots of its model. It does not count if it is an alias that leads only to other models.
     pub fn find_refusing_list(&self, requested: &str, model: &str) -> Option<(&str, &ModelList)> {
         let mut lists =
             self.names.iter().filter_map(|name| Some((name.as_str(), self.plan.allowed_models.get(name)?)));
+        let allows =
+            |list: &ModelList, name: &str| list.allows(name) && !self.model_settings.is_hidden_by_alias(name);
+        let names = [Some(model), strip_snapshot(model)];
         lists.find(|(_, list)| {
-            !list.allows(requested) && (!list.allows(model) || self.model_settings.is_hidden_by_alias(model))
+            !list.allows(requested) && !names.iter().flatten().any(|name| allows(list, name))
         })
     }
 }
@@ -92,7 +96,8 @@ impl Policy {
     }
 
     fn price_list(&self) -> Option<PriceList<'_>> {
-        self.plan.prices.as_ref().map(|book| PriceList::new(book, &self.extension))
+        let list = PriceList::new(self.plan.prices.as_ref()?, &self.extension);
+        Some(list.for_bills(self.plan.currency.as_deref()))
     }
 
     fn resolve_uncached(&self, model: &str) -> ResolvedModel {

@@ -208,8 +208,10 @@ limits:
             ("claude-sonnet-4-7", &[]),
             ("claude-opus-4-0", &["claude-opus-4"]),
             ("claude-opus-4-20250514", &["claude-opus-4", "claude-opus-4-0"]),
-            // A hosted copy of a free model is another model.
-            ("vendor/llama3", &[]),
+            // A free model has the same spellings as any other.
+            ("vendor/llama3", &["llama3"]),
+            ("llama3:latest", &["llama3"]),
+            ("llama3:70b", &[]),
         ] {
             assert_eq!(texts(&policy.list_other_names(model, &[model])), wanted, "{model}");
         }

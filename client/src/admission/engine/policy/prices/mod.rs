@@ -5,6 +5,7 @@
 
 mod forms;
 mod list;
+mod makers;
 #[cfg(test)]
 mod tests;
 mod twins;
@@ -20,6 +21,9 @@ use super::ModelSettings;
 
 /// The pattern for all other models.
 const ANY_MODEL: &str = "*";
+
+/// Ollama adds this to a name without a tag.
+const LATEST_TAG: &str = ":latest";
 
 /// What a price book says about a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -115,6 +119,10 @@ pub fn resolve(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Re
     let keys = [Some(&*own_key), resolved.listed.as_deref(), resolved.key.as_deref()];
     let output_max = keys.into_iter().flatten().find_map(|key| book.extension_of(key).output_max);
     resolved.output_max = output_max;
+    if let Some(currency) = book.billing_currency {
+        let names: Vec<&str> = std::iter::once(name).chain(resolved.key.as_deref()).collect();
+        resolved.price = resolved.price.map(|price| makers::add_terms(price, &names, currency));
+    }
     resolved
 }
 
@@ -138,17 +146,31 @@ fn look_up(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Resolv
         let listed = dated.or(listed).map(str::to_owned);
         return ResolvedModel { listed, ..ResolvedModel::with_key(book, pattern, source) };
     }
-    let Some(listed) = listed else { return resolve_default_price(book) };
+    let Some(listed) = listed else {
+        return find_free_entry(book, name).unwrap_or_else(|| resolve_default_price(book));
+    };
     let is_undated = entry.is_some_and(|entry| differs_only_in_date(name, entry));
     let source = if is_undated { PriceSource::Undated } else { PriceSource::Spelling };
     ResolvedModel { listed: Some(listed.to_owned()), ..ResolvedModel::with_key(book, listed, source) }
 }
 
-/// The entries that are forms of a name. `NAME-4` and `NAME-4-0` are the same version, so each brings the other.
+/// The price of `NAME:latest`, if `NAME` is free. It gets no listed name, since its balances are kept under the whole name.
+fn find_free_entry(book: &PriceList<'_>, name: &str) -> Option<ResolvedModel> {
+    let key = pattern_of(name.strip_suffix(LATEST_TAG)?);
+    let is_free_entry = book.models.get(&*key).is_some_and(|price| is_free(price));
+    is_free_entry.then(|| ResolvedModel::with_key(book, &key, PriceSource::Undated))
+}
+
+/// A name without its date or `:latest`. Unlike a prefix or a variant, these lead to no other provider and no other service.
+pub(super) fn strip_snapshot(name: &str) -> Option<&str> {
+    name.strip_suffix(LATEST_TAG).or_else(|| strip_date(name))
+}
+
+/// The entries that are forms of a name, whatever their price. `NAME-4` and `NAME-4-0` are the same version, so each brings the other.
 pub(super) fn list_entries<'a>(book: &'a PriceList<'_>, name: &str) -> Vec<&'a str> {
     let forms = NameForms::new(name);
     let keys = || book.models.keys().map(String::as_str);
-    let mut entries: Vec<&str> = keys().filter(|key| is_entry_of(book, key, name, &forms)).collect();
+    let mut entries: Vec<&str> = keys().filter(|key| is_entry_of(key, &forms)).collect();
     let adds_zero = |long: &str, short: &str| {
         long.strip_suffix("-0") == Some(short) && short.ends_with(|last: char| last.is_ascii_digit())
     };
@@ -159,18 +181,18 @@ pub(super) fn list_entries<'a>(book: &'a PriceList<'_>, name: &str) -> Vec<&'a s
     entries
 }
 
-/// The longest entry that is a form of the name.
+/// The longest entry that is a form of the name, and may give it its price. Only a date may lead to a free entry: `llama3` on one's
+/// own server is free, but `together/llama3` is not.
 fn find_entry<'a>(book: &'a PriceList<'_>, name: &str, forms: &NameForms) -> Option<&'a str> {
-    let entries = book.models.keys().map(String::as_str).filter(|key| is_entry_of(book, key, name, forms));
+    let gives_price = |key: &&str| !is_free(price_of_entry(book, key)) || differs_only_in_date(name, key);
+    let entries =
+        book.models.keys().map(String::as_str).filter(|key| is_entry_of(key, forms)).filter(gives_price);
     entries.max_by_key(|key| (key.len(), name.contains(key), sum_token_prices(price_of_entry(book, key))))
 }
 
-/// Whether a key is an entry for a form of the name. Only a date may lead to a free entry: `llama3` on one's own server is free, but
-/// `together/llama3` is not.
-fn is_entry_of(book: &PriceList<'_>, key: &str, name: &str, forms: &NameForms) -> bool {
-    forms.contains(key)
-        && !key.contains(['*', '\\'])
-        && (!is_free(price_of_entry(book, key)) || differs_only_in_date(name, key))
+/// Whether a key is an entry for a form of the name.
+fn is_entry_of(key: &str, forms: &NameForms) -> bool {
+    forms.contains(key) && !key.contains(['*', '\\'])
 }
 
 /// The price of an entry of the book. For a twin, that of its plain entry.

@@ -260,3 +260,60 @@ fn a_final_entry_is_no_twin_and_another_maximum_makes_no_difference() {
         assert_eq!((resolved.listed.as_deref(), resolved.output_max), (Some(listed), output_max), "{name}");
     }
 }
+
+#[test]
+fn the_latest_tag_of_a_free_model_is_free_and_keeps_its_name() {
+    let resolved = resolve(&PriceList::from_book(&sample()), &ModelSettings::default(), "own:latest");
+    assert_eq!((resolved.price_sum(), resolved.listed, resolved.is_guess), (0, None, false));
+    assert_eq!(input(&sample(), "together/own:latest"), Some(99));
+}
+
+#[test]
+fn a_price_gets_the_fees_of_its_maker_that_it_does_not_state() {
+    let fee = |currency: &str, model: &str| {
+        let plan = Plan::parse(&format!(
+            "schema: admissionBudget.v1\ncurrency: {currency}\nroutes: [{{ name: all }}]\nlimits: {{}}\nprices:
+  unknown: {{ input: 9, output: 9 }}
+  models:
+    gpt-5: {{ input: 1, output: 1 }}
+    gpt-4o: {{ input: 1, output: 1, each: {{ code_execution_requests: 7 }} }}
+    gpt-home: {{ input: 0, output: 0 }}"
+        ));
+        let policy = Policy::for_plan(Arc::new(plan.unwrap()), 1);
+        let run = Metered::default().with("code_execution_requests", 1);
+        let bill = policy.price(model).unwrap().bill(&run);
+        bill.unpriced().next().is_none().then(|| bill.cost())
+    };
+    for (model, wanted) in [
+        ("gpt-5", Some(30_000)),
+        ("azure/gpt-9", Some(30_000)),
+        ("gpt-4o", Some(7)),
+        ("us.anthropic.claude-new", Some(4_167)),
+        ("gpt-home", None),
+        ("gpt-oss-120b", None),
+        ("llama3", None),
+    ] {
+        assert_eq!(fee("USD", model), wanted, "{model}");
+    }
+    assert_eq!(fee("EUR", "gpt-5"), None);
+}
+
+#[test]
+fn a_list_of_allowed_models_takes_snapshots_but_no_other_provider() {
+    let plan = "schema: admissionBudget.v1\nroutes: [{ name: all }]\nlimits: {}
+allowed_models: { few: { match: { tenant: acme }, models: [llama3, gpt-4o] } }";
+    let request = crate::Request::new("acme", "chat").to_reserve(0, 0).unwrap().request;
+    let policy = Arc::new(Policy::for_plan(Arc::new(Plan::parse(plan).unwrap()), 1));
+    let is_allowed = |policy: &Policy, model: &str| {
+        policy.allowed_models(&request, &Default::default()).find_refusing_list(model, model).is_none()
+    };
+    for model in ["llama3", "llama3:latest", "gpt-4o-2024-08-06"] {
+        assert!(is_allowed(&policy, model), "{model}");
+    }
+    for model in ["together/llama3", "llama3:cloud", "llama3:70b", "gpt-4o-mini"] {
+        assert!(!is_allowed(&policy, model), "{model}");
+    }
+    let mut settings = ModelSettings::default();
+    settings.add_alias("gpt-4o", "gpt-4o-mini", vec!["gpt-4o-mini".to_owned()]);
+    assert!(!is_allowed(&policy.with_model_settings(&Arc::new(settings)), "gpt-4o-2024-08-06"));
+}
