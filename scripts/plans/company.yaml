@@ -41,32 +41,38 @@ prices:
 # Each department, team, person, key and run has its own balance, with the amount that stands here. To give one of them another:
 #   holdfast limit set department-month "20000 USD" --label department=engineering
 #   holdfast limit set person-month "900 USD" --tenant web --user ada
-# The unit `micros` is money.
+# The unit `micros` is money. A running request holds the price of its longest response. With `wait_max`, other requests wait for that
+# hold to return.
 limits:
   company-month:
     scope: global
     unit: micros
     period: { limit: 30000 USD, every: month }
+    wait_max: 30s
 
   department-month:
     scope: department # all teams of a department share it
     unit: micros
     period: { limit: 12000 USD, every: month }
+    wait_max: 30s
 
   team-month:
     scope: tenant
     unit: micros
     period: { limit: 3000 USD, every: month }
+    wait_max: 30s
 
   person-month: # for keys that belong to a person: `holdfast key create ada-laptop --tenant web --user ada`
     scope: tenant+user
     unit: micros
     period: { limit: 500 USD, every: month }
+    wait_max: 30s
 
   key-month: # `holdfast key create … --budget key-month="1000 USD"` gives a new key another amount
     scope: tenant+key
     unit: micros
     period: { limit: 200 USD, every: month }
+    wait_max: 30s
 
   expensive-models-month: # a part of the department's budget; research has no such cap
     scope: department
@@ -75,13 +81,14 @@ limits:
       model: [large, "claude-opus-*"]
       labels: { department: [engineering, sales] }
     period: { limit: 4000 USD, every: month }
+    wait_max: 30s
 
-  # One run of an agent, with all its sub-agents. A request holds the price of its longest possible answer until it ends, so leave
-  # room for several of them. A refusal names the command that lets the run go on.
+  # One run of an agent, with all its sub-agents. A refusal names the command that lets the run go on.
   run-cap:
     scope: tenant+run
     unit: micros
     period: { limit: 20 USD, every: lifetime }
+    wait_max: 30s
     ladder: none # no alert for each run at 80 %
 
 # The teams. `holdfast tenant label TEAM department=NAME` adds or moves one without publishing the plan.

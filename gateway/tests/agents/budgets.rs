@@ -3,25 +3,13 @@
 use futures_util::future::join_all;
 use serde_json::json;
 
-use super::{PRICES, as_first_turn, begin, endless, turn, with_order};
+use super::{PRICES, as_first_turn, begin, endless, turn};
 use crate::api::reservations::new_id;
 use crate::capacity::guide::name_upstream;
 use crate::client::read;
 use crate::world::{World, plan};
 
 const DAY: &str = "  day: { scope: tenant, unit: micros, period: { limit: 10 EUR, every: lifetime } }\n";
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_first_plan_serves_ten_sub_agents() {
-    let world = World::new(include_str!("../../../scripts/plans/up.yaml")).await;
-    let gateways = world.gateways(name_upstream("anthropic")).await;
-    let turn = with_order(turn("claude-opus-5-5", 60_000), "delay_ms", 1_000);
-    let session = [("x-claude-code-session-id", "one")];
-    let turns = (0..10).map(async |_| read(begin(&gateways, "ada", &session, &turn).await).await);
-    for answer in join_all(turns).await {
-        assert!(answer.status == 200 && answer.is_whole, "{}", answer.text);
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_conversation_below_a_price_tier_may_use_the_end_of_a_budget() {
@@ -59,4 +47,15 @@ async fn the_holds_of_other_sessions_degrade_nobody() {
 
     let fifth = read(begin(&gateways, "ada", &[], &turn).await).await;
     assert_eq!((fifth.status.as_u16(), &fifth.headers["x-should-retry"]), (429, &"true".parse().unwrap()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_shortened_and_degraded_is_told_its_real_maximum() {
+    let route = "    degrade: { light: { max_tokens: 2048 } }\n";
+    let world = World::new(&(plan(route, DAY) + PRICES)).await;
+    let gateway = world.gateway("a", name_upstream("anthropic")).await;
+    let used = json!({"id": new_id(&world).to_string(), "route": "chat", "used": {"micros": 8_100_000}});
+    assert_eq!(gateway.post("/v1/usage", &[("x-tenant", "acme")], &used).await.status, 200);
+    let response = begin(&gateway, "ada", &[], &turn("opus", 100)).await;
+    assert_eq!(response.headers()["x-quota-granted-tokens"], "2048");
 }

@@ -1,6 +1,7 @@
 //! A coding agent's worst case is about 90 times its real cost. It guards budgets, and is never taken for usage.
 
 mod budgets;
+mod month;
 mod rates;
 mod shards;
 mod streams;

@@ -134,3 +134,15 @@ fn limits_that_share_an_amount_and_count_differently_are_warned_of() {
     let quotas = example("anthropic-tokens") + &example("openai-tokens").replace("m: openai", "m: anthropic");
     assert_eq!(list_warnings(&quotas), ["limits.openai-tokens"]);
 }
+
+#[test]
+fn each_example_is_for_one_quota_of_its_provider() {
+    for (id, counted, other) in [
+        ("anthropic-tokens", "claude-sonnet-4-6", "claude-sonnet-5"),
+        ("bedrock-tokens", "us.anthropic.claude-sonnet-4-6", "global.anthropic.claude-sonnet-4-6"),
+    ] {
+        let plan = holdfast_proto::ledger::Plan::parse(&plan("", &example(id))).unwrap();
+        let matches = &plan.limits[0].matches;
+        assert!(matches.takes_model(counted) && !matches.takes_model(other), "{id}");
+    }
+}
