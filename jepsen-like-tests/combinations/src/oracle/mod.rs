@@ -12,7 +12,6 @@ mod denials;
 pub mod evidence;
 pub mod exceptions;
 mod failover;
-mod idle;
 mod keys;
 mod money;
 mod names;
@@ -54,7 +53,7 @@ pub const CHECKERS: [(&str, Check); 23] = [
     ("budget_kept", budgets::check_answered_usage),
     ("capacity_kept", capacity::check_caps_and_rates),
     ("true_refusal", refusals::check_refusals),
-    ("idle_limit", idle::check_idle_limits),
+    ("idle_limit", waiting::idle::check_idle_limits),
     ("true_denial", denials::check_denials),
     ("failover", failover::check_failover),
     ("fair_wait", waiting::check_waits),

@@ -1,12 +1,12 @@
 //! A rate or a quota with far more room than the whole run needs stops nobody, however large the requests' maximums are.
 
-use super::Verdict;
-use super::evidence::Evidence;
-use super::trace::Trace;
 use crate::case::WAVES;
 use crate::case::requests::{Behaviour, IDLE_TOKENS_PER_CALLER};
 use crate::case::setup::{Limit, LimitKind};
 use crate::history::Reply;
+use crate::oracle::Verdict;
+use crate::oracle::evidence::Evidence;
+use crate::oracle::trace::Trace;
 
 pub fn check_idle_limits(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     if !evidence.is_without_faults() {

@@ -1,5 +1,7 @@
 //! Requests that may wait in line.
 
+pub mod idle;
+
 use super::Verdict;
 use super::evidence::Evidence;
 use super::exceptions;
