@@ -255,7 +255,7 @@ fn slack_hears_of_spending_raises_and_refusals_once_although_the_leader_is_kille
     let spend = |amount| drop(ask(&["report", "web", "--route", "chat", "--amount", amount]).document());
 
     let held = [(); 3].map(|()| reserve("web", "micros=3.2 USD").document());
-    assert_eq!(held[2]["tier"], "DEGRADED_HEAVY");
+    assert_eq!(held[2]["tier"], "NORMAL", "96 % are held, but nothing is spent");
     for held in &held {
         drop(ask(&["release", held["id"].as_str().unwrap()]).document());
     }

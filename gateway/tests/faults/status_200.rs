@@ -126,7 +126,7 @@ async fn the_time_to_the_first_content_is_limited() {
             let answer = trial.ask(CHAT).await;
             assert!(answer.status == status && answer.text.contains("upstream_timeout"), "{}", answer.text);
         }
-        assert!((HELD..HELD + 100).contains(&trial.used().await), "the hold is charged once");
+        assert!((4_096..4_196).contains(&trial.used().await), "one usual completion is charged, once");
     }
 }
 
