@@ -60,10 +60,10 @@ def test_a_line_shows_the_wait_for_a_slot_and_a_caller_who_has_left(start):
             leaving.sendall(f"{head}\r\nContent-Type: application/json\r\n\r\n{body}".encode())
             tenants.until("it runs", lambda: gateway.metric("running") == 1)
             waiting = pool.submit(gateway.chat, {"X-Tenant": "waiting"})
-            tenants.until("the other is admitted", lambda: gateway.metric("admission_seconds_count") == 2)
+            tenants.until("the other has arrived", lambda: gateway.metric('ceiling_used{ceiling="body_bytes"}') > 0)
         by_id = lines(gateway, 2)
         line = by_id.pop(waiting.result().id)
-    assert line["wait_ms"] > 0 and line["start_ms"] > 0 and line["upstream"] == "narrow"
+    assert line["wait_ms"] > 0 and line["reserve_ms"] > 0 and line["upstream"] == "narrow"
     ((reservation, left),) = by_id.items()
     has(left, status=None, outcome="hung_up", tenant="leaving", reservation=reservation, estimated=True)
     assert left["cost"] > 0

@@ -34,6 +34,9 @@ function callWith(secret, api, path, request = { signal: AbortSignal.timeout(LOO
  */
 export const withUsualApi = (id) => ({ id, api: id.startsWith("claude") ? "Anthropic" : "OpenAI" });
 
+/** @param {Model} model */
+const hasUsualApi = ({ id, api }) => api === withUsualApi(id).api;
+
 /**
  * @param {string} secret
  * @param {Api} api
@@ -56,6 +59,8 @@ async function listed(secret, api) {
 export async function findModels(secret) {
   const [OpenAI, Anthropic] = await Promise.all([listed(secret, "OpenAI"), listed(secret, "Anthropic")]);
   const served = [...(OpenAI ?? []), ...(Anthropic ?? [])].filter(({ id }) => !NO_CHAT.test(id));
+  // A model that is served in both APIs gets its maker's.
+  served.sort((one, other) => Number(hasUsualApi(other)) - Number(hasUsualApi(one)));
   const priced = (me.plan?.models ?? []).filter((id) => !NO_CHAT.test(id));
   priced.sort((one, other) => Number(CHEAP.test(other)) - Number(CHEAP.test(one)));
   const both = priced.flatMap((id) => served.find((model) => model.id === id) ?? []);
