@@ -88,11 +88,17 @@ pub(in crate::llm) fn default_picture_model(body: &Body) -> Option<String> {
 
 /// A container counts once for each gigabyte of its memory, as in OpenAI's prices.
 pub(super) fn scale_containers(quantities: &mut BTreeMap<String, u64>, requested: &Metered) {
-    let memory = requested.options.get(CONTAINER_MEMORY);
-    let gigabytes = memory.and_then(|memory| memory.strip_suffix('g')?.parse::<u64>().ok());
-    if let Some((containers, gigabytes)) = quantities.get_mut(CODE_RUNS).zip(gigabytes) {
+    if let Some((containers, gigabytes)) = quantities.get_mut(CODE_RUNS).zip(find_gigabytes(requested)) {
         *containers = containers.saturating_mul(gigabytes.max(1));
     }
+}
+
+fn find_gigabytes(requested: &Metered) -> Option<u64> {
+    parse_gigabytes(requested.options.get(CONTAINER_MEMORY)?)
+}
+
+fn parse_gigabytes(memory: &str) -> Option<u64> {
+    memory.strip_suffix(['g', 'G'])?.parse().ok()
 }
 
 impl RequestExtras {
@@ -140,7 +146,10 @@ impl RequestExtras {
     /// Notes the billed tools of the request, with their options.
     fn note_tools(&mut self, body: &Body) {
         for tool in tools(body) {
-            self.choose(CONTAINER_MEMORY, &tool.memory_limit);
+            // A response does not say which tool has made a container, so the largest one counts.
+            if tool.memory_limit.as_str().and_then(parse_gigabytes) > find_gigabytes(&self.assumed) {
+                self.choose(CONTAINER_MEMORY, &tool.memory_limit);
+            }
             let kind = tool.kind.as_str().unwrap_or_default();
             let Some((_, quantity)) = TOOLS.iter().find(|(stem, _)| kind.starts_with(stem)) else { continue };
             self.most.quantities.insert((*quantity).to_owned(), to_whole_number(&tool.max_uses).unwrap_or(1));

@@ -185,8 +185,8 @@ fn fees_are_found_wherever_providers_count_them() {
 
 #[test]
 fn a_container_counts_once_for_each_gigabyte() {
-    let tools = json!([{"type": "code_interpreter", "container": {"type": "auto", "memory_limit": "16g"}}]);
-    let request = json!({"tools": tools});
+    let tool = |memory: &str| json!({"type": "code_interpreter", "container": {"type": "auto", "memory_limit": memory}});
+    let request = json!({"tools": [tool("4g"), tool("16g"), tool("1g")]});
     assert_eq!(RequestExtras::from_body(&body(&request)).most.quantities[CODE_RUNS], 16);
     let answer = |item: Value| json!({"output": [item], "usage": usage(json!({}))});
     assert_eq!(bill(request, answer(json!({"type": "code_interpreter_call"}))).cost(), 1_500 + 480_000);
