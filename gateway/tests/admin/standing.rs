@@ -162,8 +162,8 @@ async fn real_refusals_block_although_a_small_chat_would_pass() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn a_refusal_by_a_half_used_budget_is_shown_until_the_budget_changes() {
-    let refuse = async |words: usize, reason: &str| {
+async fn a_refusal_by_a_budget_with_room_is_shown_but_is_no_block() {
+    let refuse = async |words: usize, reason: &str, later_amount: &str| {
         let company = Company::new().await;
         let team = json!({"limit": "team", "tenant": "acme"});
         company.set(team.clone(), "0.04 EUR").await;
@@ -174,14 +174,16 @@ async fn a_refusal_by_a_half_used_budget_is_shown_until_the_budget_changes() {
         let refused =
             company.gateway.post("/v1/chat/completions", &[("authorization", &bearer)], &long).await;
         assert_eq!(refused.document()["error"]["reason"], reason, "{}", refused.text);
-        eventually("the refusal is shown", async || {
-            (company.standing(&ada).await["blocks"][0]["refused"]["model"] == "large").then_some(())
+        // The gateway reports the refusal only after this.
+        company.set(team, later_amount).await;
+        let standing = eventually("the refusal is shown", async || {
+            Some(company.standing(&ada).await).filter(|standing| standing.to_string().contains("large"))
         })
         .await;
-        company.set(team, "0.06 EUR").await;
-        assert_eq!(company.standing(&ada).await["blocks"], json!([]));
+        assert_eq!(standing["blocks"], json!([]));
+        assert_eq!([&standing["refused"]["model"], &standing["refused"]["limit"]], ["large", "team"]);
     };
-    tokio::join!(refuse(8_000, "spent"), refuse(15_000, "never fits"));
+    tokio::join!(refuse(8_000, "spent", "0.04 EUR"), refuse(15_000, "never fits", "60 EUR"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -42,8 +42,8 @@ const TENANTS_MAX: usize = 8;
 const KEYS_MAX: u32 = 20;
 const MODELS_MAX: usize = 3;
 
-/// A budget that has refused a real request still counts as blocking after a change, while at least this part of it is used. In
-/// parts per million.
+/// A budget that has refused a real request still counts as blocking while at least this part of it is used, in parts
+/// per million.
 const NEARLY_FULL_PPM: u64 = 950_000;
 
 /// The value of a required label that the question leaves open.
@@ -58,6 +58,8 @@ documents! {
         blocks: Vec<Block>,
         /// The fullest total of the user, of one of their keys, or of the run
         fullest: Option<Balance>,
+        /// The latest request that a budget has refused in the last hour, unless its model has answered since
+        refused?: Option<RealRefusal>,
     }
 
     /// What refuses a request
@@ -82,6 +84,7 @@ documents! {
 
     pub(super) struct RealRefusal {
         model: Option<String>,
+        limit: String,
         at: Instant,
     }
 }
@@ -122,7 +125,7 @@ pub(super) async fn check_standing(
     let policy = &*call.policy_for(plan);
     let identities = select_identities(call, plan, policy, tenants, &user, &labels).await?;
     // The subject counts as blocked until one identity is found that can make a request.
-    let mut standing = Standing { blocked: true, blocks: Vec::new(), fullest: None };
+    let mut standing = Standing { blocked: true, blocks: Vec::new(), fullest: None, refused: None };
     let mut fullest = None;
     let mut rows_by_tenant = BTreeMap::new();
     for mut identity in identities {
@@ -141,6 +144,9 @@ pub(super) async fn check_standing(
                 );
             }
             for refusal in rows_by_tenant[&identity.tenant].list_open(identity.key.as_deref()) {
+                if standing.refused.as_ref().is_none_or(|latest| latest.at.0 < refusal.row.at_ms) {
+                    standing.refused = Some(RealRefusal::from_row(refusal.row));
+                }
                 found_block = checker.confirm_refusal(&identity, refusal.row).await?;
                 if found_block.is_some() {
                     // If another model has answered since the refusal, the subject is not completely blocked.
@@ -189,11 +195,11 @@ async fn select_identities(
     Ok(identities)
 }
 
-/// Whether a budget has got a new amount, a boost or a new period since it has refused a request.
-fn may_have_grown(budget: &v1::QuotaLine, refusal: &v1::UsageRow) -> bool {
-    budget.generation > refusal.generation
-        || !budget.boosts.is_empty()
-        || budget.epoch_start_ms.is_some_and(|start_ms| start_ms > refusal.at_ms)
+impl RealRefusal {
+    fn from_row(row: &v1::UsageRow) -> RealRefusal {
+        let model = (!row.model.is_empty()).then(|| row.model.clone());
+        RealRefusal { model, limit: row.limit.clone(), at: Instant(row.at_ms) }
+    }
 }
 
 impl Block {
@@ -371,13 +377,11 @@ impl StandingChecker<'_> {
         let model = row.model.parse::<ModelName>().ok();
         let mut answer = self.explain(identity, model.clone(), USUAL_TOKENS).await?;
         let mut quotas = answer.limits.iter().filter_map(|limit| limit.quota.as_ref());
-        let quota = quotas.find(|quota| {
-            quota.limit_id == row.limit && (quota.ratio_ppm >= NEARLY_FULL_PPM || !may_have_grown(quota, row))
-        });
+        let quota = quotas.find(|quota| quota.limit_id == row.limit && quota.ratio_ppm >= NEARLY_FULL_PPM);
         let Some(budget) = self.limit(&row.limit).filter(|limit| limit.shape.calendar().is_some()) else {
             return Ok(None);
         };
-        // If the budget has no new room, ask for one more than is left, to get its refusal. A limit on requests needs no
+        // If the budget is nearly full, ask for one more than is left, to get its refusal. A limit on requests needs no
         // such test, since every request counts as 1.
         if let Some(rest) = quota.and_then(|quota| quota.remaining)
             && budget.unit != Unit::Requests
@@ -388,8 +392,7 @@ impl StandingChecker<'_> {
                 .await?;
         }
         let block = find_refusal(&answer).map(|refusal| self.make_block(&answer, refusal));
-        let refused =
-            Some(RealRefusal { model: model.map(|model| model.to_string()), at: Instant(row.at_ms) });
+        let refused = Some(RealRefusal::from_row(row));
         Ok(block
             .filter(|block| block.limit.as_ref() == Some(&row.limit))
             .map(|block| Block { refused, ..block }))

@@ -725,6 +725,7 @@ export type Rates = {
 
 export type RealRefusal = {
   at: Instant;
+  limit: string;
   model: string | null;
 };
 
@@ -923,6 +924,7 @@ export type Standing = {
   blocked: boolean;
   blocks: Array<Block>;
   fullest: Balance | null;
+  refused?: RealRefusal;
 };
 
 export type Standing2 = {
