@@ -1,7 +1,7 @@
 //! The ordered list of candidates for a request. A candidate is *resting* if its upstream keeps failing or has asked
 //! for a wait. These rules decide the order, the most important one first:
 //!
-//! 1. A candidate that the request was admitted for, because its quota has room, is first.
+//! 1. A candidate that the request was admitted for, because its quota has room, is first. So is one whose slot it waits for.
 //! 2. The upstream that has encrypted the request's reasoning is next.
 //! 3. Resting candidates are last. They are still tried.
 //! 4. The requested name comes before its fallbacks.
@@ -209,6 +209,11 @@ impl Candidates {
             at..at,
             full.into_iter().map(|candidate| Candidate { was_full: true, is_called: false, ..candidate }),
         );
+    }
+
+    /// Puts a candidate first again, because the request waits for its slot.
+    pub(crate) fn put_back(&mut self, candidate: Candidate) {
+        self.left.insert(0, Candidate { is_called: true, ..candidate });
     }
 
     /// The working candidates of one name.

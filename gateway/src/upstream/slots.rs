@@ -42,12 +42,11 @@ impl FreeSlot {
         Arc::ptr_eq(upstream, &self.upstream)
     }
 
-    /// Uses the slot, if it belongs to this upstream.
-    pub(crate) fn start(self, upstream: &Arc<Upstream>, turn: &Turn) -> Option<Slot> {
-        self.is_at(upstream).then(|| match self.slot {
+    pub(crate) fn start(self, turn: &Turn) -> Slot {
+        match self.slot {
             EarlySlot::Kept(kept) => kept.start(turn),
             EarlySlot::Awaited(slot) => slot,
-        })
+        }
     }
 }
 

@@ -159,12 +159,13 @@ impl FailingProvider {
 
 /// Waits until the gateway has asked the ledger so many more times.
 pub async fn until_asked_again(gateway: &RunningGateway, times: u64) {
-    let count_asks = async || -> u64 {
-        let page = gateway.get("/metrics", &[]).await.text;
-        let count =
-            page.lines().find_map(|line| line.strip_prefix("holdfast_gateway_admission_seconds_count "));
-        count.map_or(0, |count| count.parse().unwrap())
-    };
-    let wanted = count_asks().await + times;
-    eventually("the request asks again", async || (count_asks().await >= wanted).then_some(())).await;
+    let wanted = count_asks(gateway).await + times;
+    eventually("the request asks again", async || (count_asks(gateway).await >= wanted).then_some(())).await;
+}
+
+/// How many reserves of this gateway the ledger has answered.
+pub async fn count_asks(gateway: &RunningGateway) -> u64 {
+    let page = gateway.get("/metrics", &[]).await.text;
+    let count = page.lines().find_map(|line| line.strip_prefix("holdfast_gateway_admission_seconds_count "));
+    count.map_or(0, |count| count.parse().unwrap())
 }

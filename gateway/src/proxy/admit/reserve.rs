@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use bytes::Bytes;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::{
     AdmissionWaiter, AdmitOptions, Grant, OutageFallback, Owner, Refusal,
@@ -22,7 +21,7 @@ use super::quota::{QuotaRequest, explain_quota_refusal, limits_on};
 use super::rates::RateRequest;
 use super::{RoutedRequest, shorten};
 use crate::answer::ErrorAnswer;
-use crate::llm::{estimator_digest, satisfies_estimator};
+use crate::llm::{PathKind, estimator_digest, satisfies_estimator};
 use crate::proxy::receive::parse::IncomingRequest;
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::idempotency::Key;
@@ -150,16 +149,9 @@ impl RoutedRequest {
         })
     }
 
-    /// The parsed request with the models of a group. The last group takes the original, unless the request may need it
-    /// to reserve again.
-    fn copy_for(&mut self, first: &Candidate) -> ParsedRequest {
-        let mut parsed = if self.waiter.is_none()
-            && self.candidates.iter().all(|candidate| candidate.group == first.group)
-        {
-            std::mem::replace(&mut self.incoming.parsed, ParsedRequest::from_unread_body(Bytes::new()))
-        } else {
-            self.incoming.parsed.clone()
-        };
+    /// The parsed request with the models of a group. The original stays, since the request may have to reserve again.
+    fn copy_for(&self, first: &Candidate) -> ParsedRequest {
+        let mut parsed = self.incoming.parsed.clone();
         if first.name() != self.incoming.model() {
             parsed.set_model(first.name());
         }
@@ -183,6 +175,11 @@ impl RoutedRequest {
         !self.waiter.as_ref().is_some_and(AdmissionWaiter::has_waited)
             && self.store.services.admission.expects_to_admit(&group_request.request, labels)
             && first.upstream.is_ready_for(kind, first.model(), group_request.parsed.estimate.total().max(1))
+    }
+
+    /// False for uploads and for requests about batches, whose admission changes them.
+    pub(crate) fn can_estimate_again(&self) -> bool {
+        self.incoming.parsed.upload.is_none() && self.path_kind.and_then(PathKind::objects).is_none()
     }
 
     /// Whether one call of the ledger can both reserve and start a request that has its slot.

@@ -100,7 +100,8 @@ impl Admitter {
             }
         };
         let mut free = awaited_slot.filter(|slot| slot.is_at(&candidate.upstream));
-        if free.is_none() && routed.takes_slot_first(&own, &candidate) {
+        let needs_slot_first = std::mem::take(&mut history.needs_slot_first);
+        if free.is_none() && (needs_slot_first || routed.takes_slot_first(&own, &candidate)) {
             free = FreeSlot::try_take(&candidate.upstream);
             if free.is_none() {
                 let turn = own.make_turn(&routed.incoming.policy);

@@ -25,8 +25,10 @@ pub(super) struct History {
     pub(super) was_admitted: bool,
     /// The reservation of the latest round.
     pub(super) last_id: Option<ReservationId>,
-    /// How often the request has given up a reservation to wait for quotas.
+    /// How often the request has given up a reservation to wait for quotas or for a slot.
     pub(super) waits_again: u32,
+    /// Set if it has just given one up for a slot. It gets that slot before its next reserve.
+    pub(super) needs_slot_first: bool,
     /// How long the request has waited for a slot of this gateway while no reservation of it ran, ms.
     pub(super) slot_wait_ms: u64,
 }
@@ -37,7 +39,7 @@ pub(super) enum Setback {
     Refused(Box<Group>, Box<ErrorAnswer>),
     /// The hold for this group has ended while the request waited for a slot.
     HoldEnded(Box<Group>),
-    /// No candidate of the reservation's group is next, or their quotas are full.
+    /// No candidate of the reservation's group is next, or they are full.
     GroupExhausted,
     Interrupted(Interruption),
 }

@@ -4,7 +4,8 @@
 //! A *spare* is the next working candidate for the same model name.
 //!
 //! If a quota is full, the request spills over to the next upstream. An admitted request never waits for a quota. If all are full,
-//! it gives up its reservation, and waits for a new one.
+//! it gives up its reservation, and waits for a new one. It does the same if its upstream has no free slot, so that it holds nothing
+//! of its tenant meanwhile.
 
 use std::time::Instant;
 
@@ -81,8 +82,19 @@ pub(super) async fn acquire_permit(
         if let Some(waiter) = &mut routed.waiter {
             waiter.leave_line();
         }
-        if let Some(slot) = free.take().and_then(|free| free.start(&candidate.upstream, turn)) {
-            return Ok(AttemptPermit { candidate, slot, quota, is_first });
+        let upstream = &candidate.upstream;
+        let free = free.take().filter(|free| free.is_at(upstream)).or_else(|| FreeSlot::try_take(upstream));
+        if let Some(free) = free {
+            return Ok(AttemptPermit { slot: free.start(turn), candidate, quota, is_first });
+        }
+        // The last time is left for a quota, which would otherwise refuse the request.
+        if needs.may_reserve_again && routed.can_estimate_again() && history.waits_again + 1 < WAITS_AGAIN_MAX
+        {
+            history.waits_again += 1;
+            history.needs_slot_first = true;
+            routed.likely_permit = None;
+            routed.candidates.put_back(candidate);
+            return Err(Setback::GroupExhausted);
         }
         let began = Instant::now();
         let SlotWait { slot, waited } =
