@@ -59,6 +59,9 @@ const ITEMS: [(&str, &str); 4] = [
     ("image_generation_call", IMAGES),
 ];
 
+/// The type of a block in which one of Anthropic's own tools is called.
+const SERVER_TOOL_USE: &str = "server_tool_use";
+
 /// What an answer says about its cost. The journal stores it in an [`EndedResponse`](crate::llm::EndedResponse).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -107,6 +110,18 @@ struct Item {
     trigger: Option<Cause>,
     quality: Value,
     size: Value,
+}
+
+impl Item {
+    /// The container in which the provider runs a command. A shell that runs at the caller has none.
+    fn find_shell_container(&self) -> Option<&str> {
+        if self.kind == "shell_call" {
+            return self.environment["container_id"].as_str();
+        }
+        // A message has one container, which its blocks do not name.
+        let runs_code = self.kind == SERVER_TOOL_USE && self.name.as_str()?.ends_with("code_execution");
+        runs_code.then_some(SERVER_TOOL_USE)
+    }
 }
 
 /// The entries of a usage's `iterations` list that are billed separately. Each entry is one call of a model within the
@@ -226,9 +241,11 @@ impl Charges {
             self.choose(COMPLETION_WINDOW, window.as_str());
         }
         self.note_stop(metadata.stop_details);
-        if let Some(content) = metadata.content.filter(|_| !self.attempts.is_empty()) {
-            for block in elements(content.get()) {
-                self.note_fallback(&parse_abridged(block.as_bytes()).unwrap_or_default());
+        let content = metadata.content.map_or("", RawValue::get);
+        // Most messages have no block that matters, and need not be parsed.
+        if !self.attempts.is_empty() || content.contains(SERVER_TOOL_USE) {
+            for block in elements(content) {
+                self.note_item(block);
             }
         }
         // Most events of a stream have neither.
@@ -273,9 +290,8 @@ impl Charges {
     pub(in crate::llm) fn note_item(&mut self, item: &str) {
         let item: Item = parse_abridged(item.as_bytes()).unwrap_or_default();
         self.note_fallback(&item);
-        let is_search = item.kind == "server_tool_use" && item.name == "web_search";
-        // A shell that runs at the caller has no container.
-        let shell_container = item.environment["container_id"].as_str().filter(|_| item.kind == "shell_call");
+        let is_search = item.kind == SERVER_TOOL_USE && item.name == "web_search";
+        let shell_container = item.find_shell_container();
         let of_kind = ITEMS.iter().find(|(kind, _)| item.kind == *kind).map(|(_, quantity)| *quantity);
         let quantity = of_kind.or(is_search.then_some(WEB_SEARCHES)).or(shell_container.map(|_| CODE_RUNS));
         let Some(quantity) = quantity else { return };

@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::charges::truncate_name;
 use super::{
-    CODE_RUNS, COMPLETION_WINDOW, CONTAINER_MEMORY, FILE_SEARCHES, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES,
-    WEB_SEARCHES,
+    CODE_RUNS, COMPLETION_WINDOW, CONTAINER, CONTAINER_MEMORY, FILE_SEARCHES, FREE, IMAGE_MODEL,
+    IMAGE_MODEL_DEFAULT, IMAGES, REUSED, WEB_SEARCHES,
 };
 use crate::llm::body::{Body, to_whole_number};
 use crate::llm::json::{elements, find_members, members, scalar};
@@ -22,6 +22,9 @@ const TOOLS: [(&str, &str); 5] = [
     ("code_execution", CODE_RUNS),
     ("image_generation", IMAGES),
 ];
+
+/// The first version of Anthropic's web tools that runs code by itself.
+const WEB_TOOLS_WITH_CODE_SINCE: u32 = 20_260_209;
 
 /// Fields of a request that are options of a price.
 const OPTIONS: [&str; 3] = ["service_tier", "speed", "inference_geo"];
@@ -47,6 +50,7 @@ struct Entry {
     quality: Value,
     size: Value,
     memory_limit: Value,
+    has_container_id: bool,
 }
 
 fn entries<'a>(body: &'a Body, field: &str) -> impl Iterator<Item = Entry> + use<'a> {
@@ -59,6 +63,8 @@ fn entry(text: &str) -> Entry {
     for (name, value) in members(text) {
         if matches!(name.as_str(), "container" | "environment") {
             entry.memory_limit = find_members(value, CONTAINER_MEMORY).last().map(scalar).unwrap_or_default();
+            entry.has_container_id =
+                value.starts_with('"') || find_members(value, "container_id").last().is_some();
         }
         *match name.as_str() {
             "type" => &mut entry.kind,
@@ -91,6 +97,11 @@ pub(super) fn scale_containers(quantities: &mut BTreeMap<String, u64>, requested
     if let Some((containers, gigabytes)) = quantities.get_mut(CODE_RUNS).zip(find_gigabytes(requested)) {
         *containers = containers.saturating_mul(gigabytes.max(1));
     }
+}
+
+fn includes_code_execution(tool_kind: &str) -> bool {
+    let version = tool_kind.strip_prefix("web_search_").or_else(|| tool_kind.strip_prefix("web_fetch_"));
+    version.and_then(|date| date.parse().ok()).is_some_and(|date: u32| date >= WEB_TOOLS_WITH_CODE_SINCE)
 }
 
 fn find_gigabytes(requested: &Metered) -> Option<u64> {
@@ -151,6 +162,11 @@ impl RequestExtras {
                 self.choose(CONTAINER_MEMORY, &tool.memory_limit);
             }
             let kind = tool.kind.as_str().unwrap_or_default();
+            if includes_code_execution(kind) {
+                self.assumed.options.insert(CONTAINER.to_owned(), FREE.to_owned());
+            } else if tool.has_container_id {
+                self.assumed.options.insert(CONTAINER.to_owned(), REUSED.to_owned());
+            }
             let Some((_, quantity)) = TOOLS.iter().find(|(stem, _)| kind.starts_with(stem)) else { continue };
             self.most.quantities.insert((*quantity).to_owned(), to_whole_number(&tool.max_uses).unwrap_or(1));
             self.choose("search_context_size", &tool.search_context_size);

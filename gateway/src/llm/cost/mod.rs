@@ -26,6 +26,15 @@ const COMPLETION_WINDOW: &str = "completion_window";
 /// Not a price's option: the memory that the request names for a container, such as `4g`.
 const CONTAINER_MEMORY: &str = "memory_limit";
 
+/// Not a price's option: set if the request's container is [`REUSED`] or [`FREE`].
+const CONTAINER: &str = "container";
+
+/// The request names its container by id, so its memory is unknown.
+const REUSED: &str = "reused";
+
+/// Anthropic bills no container of a request that has one of its newer web tools.
+const FREE: &str = "free";
+
 /// Not a price's option: the model that the request names for its picture tool.
 const IMAGE_MODEL: &str = "image_model";
 

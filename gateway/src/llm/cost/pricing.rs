@@ -15,7 +15,10 @@ use holdfast_proto::ledger::plan::{
 };
 
 use super::extras::scale_containers;
-use super::{COMPLETION_WINDOW, Charges, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES, RequestExtras};
+use super::{
+    CODE_RUNS, COMPLETION_WINDOW, CONTAINER, Charges, FREE, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES, REUSED,
+    RequestExtras,
+};
 use crate::llm::answer::{AnswerNames, read_named_answer};
 use crate::llm::media::image_tokens;
 use crate::llm::usage::subtract_tokens;
@@ -160,6 +163,10 @@ impl<'a> Pricing<'a> {
         used.quantities.extend(charges.counted.clone());
         scale_containers(&mut used.quantities, self.assumed);
         used.quantities.extend(charges.quantities.clone());
+        let container = self.assumed.options.get(CONTAINER).map(String::as_str);
+        if container == Some(FREE) {
+            used.quantities.remove(CODE_RUNS);
+        }
 
         // The main part is billed at the price of the model that has answered. If that model is not certain, the most
         // expensive model of the request counts.
@@ -174,6 +181,9 @@ impl<'a> Pricing<'a> {
         let mut bill = self.bill_at(&main_price, &used);
         if charges.refusals.frees_answer() {
             waive_tokens(&mut bill);
+        }
+        if container == Some(REUSED) && used.quantities.contains_key(CODE_RUNS) {
+            mark(&mut bill, CONTAINER, REUSED);
         }
         if is_unknown {
             mark(&mut bill, "model", &names.model);

@@ -197,6 +197,41 @@ fn a_container_counts_once_for_each_gigabyte() {
 }
 
 #[test]
+fn the_price_of_a_container_whose_size_is_unknown_is_uncertain() {
+    let answer = json!({"output": [{"type": "code_interpreter_call"}], "usage": usage(json!({}))});
+    for (tool, wanted_marks) in [
+        (json!({"container": {"type": "auto"}}), vec![]),
+        (json!({"container": "cntr_1"}), vec!["container=reused"]),
+        (
+            json!({"environment": {"type": "container_reference", "container_id": "cntr_1"}}),
+            vec!["container=reused"],
+        ),
+    ] {
+        let bill_with_run = bill(json!({"tools": [tool]}), answer.clone());
+        assert_eq!((bill_with_run.cost(), marks(&bill_with_run)), (31_500, wanted_marks), "{tool}");
+        assert!(marks(&bill(json!({"tools": [tool]}), json!({"usage": usage(json!({}))}))).is_empty());
+    }
+}
+
+#[test]
+fn anthropics_container_counts_once_and_is_free_beside_its_newer_web_tools() {
+    let run = |name: &str| json!({"type": "server_tool_use", "name": name});
+    let content =
+        json!([run("bash_code_execution"), run("text_editor_code_execution"), run("code_execution")]);
+    assert_eq!(cost_of_message(content.clone(), Value::Null, usage(json!({}))), 31_500);
+    assert_eq!(cost_of_message(json!([run("web_fetch")]), Value::Null, usage(json!({}))), 1_500);
+
+    let answer = json!({"content": content, "usage": usage(json!({"server_tool_use": {"code_execution_requests": 1}}))});
+    for (web_tool, wanted) in
+        [("web_search_20250305", 31_500), ("web_search_20260209", 1_500), ("web_fetch_20260309", 1_500)]
+    {
+        let request = body(&json!({"tools": [{"type": web_tool}, {"type": "code_execution_20260120"}]}));
+        let bill = bill_of_answer(&book(), Form::Messages, "small", &request, answer.to_string().as_bytes());
+        assert_eq!(bill.unwrap().cost(), wanted, "{web_tool}");
+    }
+}
+
+#[test]
 fn a_completion_window_lowers_the_price_if_the_response_confirms_it() {
     let options = |window: &str| json!({"background_options": {"completion_window": window}});
     for (requested, answered, wanted, wanted_marks) in [

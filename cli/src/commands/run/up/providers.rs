@@ -57,8 +57,19 @@ const PROVIDERS: [Provider; 4] = [
 
 /// Gemini is called through OpenAI's API too. If Gemini is configured, the other providers with that API get only these
 /// models, so that no prompt goes to the wrong company.
-const OPENAI_MODELS: [&str; 8] =
-    ["gpt-*", "chatgpt-*", "o*", "ft:*", "text-*", "dall-e-*", "whisper-*", "tts-*"];
+const OPENAI_MODELS: [&str; 11] = [
+    "gpt-*",
+    "chat*",
+    "codex-*",
+    "computer-use-*",
+    "daybreak-*",
+    "o*",
+    "ft:*",
+    "text-*",
+    "dall-e-*",
+    "whisper-*",
+    "tts-*",
+];
 
 /// Further variables of the official SDKs. `up` does not use them.
 const UNUSED: [&str; 7] = [

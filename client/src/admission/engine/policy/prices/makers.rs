@@ -20,7 +20,19 @@ struct Maker {
 
 const MAKERS: [Maker; 2] = [
     Maker {
-        models: &["gpt-*", "o1*", "o3*", "o4*"],
+        models: &[
+            "gpt-*",
+            "o1*",
+            "o3*",
+            "o4*",
+            "ft:gpt-*",
+            "ft:o4*",
+            "chat-latest*",
+            "chatgpt-*",
+            "codex-*",
+            "computer-use-*",
+            "daybreak-*",
+        ],
         fees: &[
             ("web_search_requests", 10_000),
             ("file_search_requests", 2_500),

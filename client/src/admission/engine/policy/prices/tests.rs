@@ -287,6 +287,10 @@ fn a_price_gets_the_fees_of_its_maker_that_it_does_not_state() {
     for (model, wanted) in [
         ("gpt-5", Some(30_000)),
         ("azure/gpt-9", Some(30_000)),
+        ("chat-latest", Some(30_000)),
+        ("daybreak-blue-latest", Some(30_000)),
+        ("ft:gpt-4.1-2025-04-14:acme::x", Some(30_000)),
+        ("ft:open-mistral-7b:acme", None),
         ("gpt-4o", Some(7)),
         ("us.anthropic.claude-new", Some(4_167)),
         ("gpt-home", None),
@@ -296,6 +300,18 @@ fn a_price_gets_the_fees_of_its_maker_that_it_does_not_state() {
         assert_eq!(fee("USD", model), wanted, "{model}");
     }
     assert_eq!(fee("EUR", "gpt-5"), None);
+}
+
+#[test]
+fn openais_completion_windows_lower_the_price_in_any_currency() {
+    let plan = "schema: admissionBudget.v1\ncurrency: EUR\nroutes: [{ name: all }]\nlimits: {}
+prices: { models: { gpt-5: { input: 1 EUR, output: 1 EUR } } }";
+    let price = Policy::for_plan(Arc::new(Plan::parse(plan).unwrap()), 1).price("gpt-5").unwrap();
+    let mut used = Metered::default();
+    used.tokens.input = 100;
+    let costs =
+        ["2h", "8h"].map(|window| price.bill(&used.clone().with_option("completion_window", window)).cost());
+    assert_eq!(costs, [70, 60]);
 }
 
 #[test]
