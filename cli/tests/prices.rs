@@ -91,6 +91,23 @@ fn fees_and_factors_that_the_list_lacks_stay() {
 }
 
 #[test]
+fn tables_and_prices_of_long_prompts_that_the_list_lacks_stay() {
+    let folder = tempfile::tempdir().unwrap();
+    let [list, file] = ["list.json", "plan.yaml"].map(|name| folder.path().join(name));
+    let above = "above: { 200000: { input: 18 EUR, output: 27 EUR } }";
+    let flex = "service_tier=flex: { input: 0.50 EUR, output: 3 EUR, cached: 0.01 EUR }";
+    std::fs::write(&list, LIST).unwrap();
+    let own = format!("output: 9 EUR, {above}, when: {{ {flex} }} }}");
+    std::fs::write(&file, PLAN.replace("output: 9 EUR }", &own)).unwrap();
+    let into = ["--into", file.to_str().unwrap(), "--rate", "1", "--json"];
+    let document = import(&list, &into).document();
+    let plan = std::fs::read_to_string(&file).unwrap();
+    assert!(plan.contains("output: 10 EUR") && plan.contains(above) && plan.contains(flex), "{plan}");
+    assert!(document["notes"].to_string().contains("not_listed"), "{document}");
+    assert_eq!(import(&list, &into).document()["changed"], 0);
+}
+
+#[test]
 fn a_retired_model_gets_its_price_if_the_pattern_of_its_family_is_lower() {
     let folder = tempfile::tempdir().unwrap();
     let [list, file] = ["list.json", "plan.yaml"].map(|name| folder.path().join(name));

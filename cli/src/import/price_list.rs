@@ -182,6 +182,7 @@ fn note_left_out<'a>(
             | Reason::SeveralPrices
             | Reason::Free
             | Reason::Regions
+            | Reason::NotListed
             | Reason::UsualSearchFee
             | Reason::NoLongCache => continue,
         };

@@ -39,6 +39,8 @@ pub enum Reason {
     Surcharge,
     /// An amount is not a whole millionth.
     RoundedUp,
+    /// The plan has amounts for options or long prompts that the list lacks.
+    NotListed,
 }
 
 impl Reason {
@@ -58,6 +60,7 @@ impl Reason {
             Reason::UsualSearchFee => "usual_search_fee",
             Reason::Surcharge => "surcharge",
             Reason::RoundedUp => "rounded_up",
+            Reason::NotListed => "not_listed",
         }
     }
 
@@ -106,6 +109,7 @@ impl Reason {
                 format!("with a factor that was changed: a plan has whole percentages up to {FACTOR_PERCENT_MAX} %")
             }
             Reason::RoundedUp => "with an amount rounded up to a millionth".into(),
+            Reason::NotListed => "with amounts under `when` or `above` that the list lacks: they stay, so check that they still apply".into(),
         }
     }
 }

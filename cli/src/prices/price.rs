@@ -135,7 +135,37 @@ impl Item {
     }
 }
 
+/// A plan's price of a quantity.
+fn read_quantity(name: &str, rate: plan::Rate) -> (Item, u64) {
+    // The other names of items are constants. The command ends soon, so these few may stay in memory too.
+    let name = name.to_owned().leak();
+    if rate.is_fixed {
+        (Item::Each(name), rate.per_million / TOKENS_PER_PRICE)
+    } else {
+        (Item::PerMillion(name), rate.per_million)
+    }
+}
+
+/// The amounts of a plan's price, without those that the plan derives from `base`.
+fn read_rates(price: &plan::Price, base: &plan::Price) -> Rates {
+    let own: Rates = Item::CLASSES.into_iter().zip(price.classes()).collect();
+    let of_base: Rates = Item::CLASSES.into_iter().zip(base.classes()).collect();
+    let derive = |class: &Item| match class.parent() {
+        Some(parent) => scale_amount(of_base[class], (own[&parent], of_base[&parent])),
+        None => of_base[class],
+    };
+    let mut rates = own.clone();
+    rates.retain(|class, amount| *amount != derive(class));
+    rates.extend(price.rates().map(|(name, rate)| read_quantity(name, rate)));
+    rates
+}
+
 impl Table {
+    fn from_plan(table: &plan::Price, base: &plan::Price) -> Table {
+        let above = table.above.iter().map(|(tokens, price)| (*tokens, read_rates(price, table))).collect();
+        Table { rates: read_rates(table, base), above }
+    }
+
     /// The prices above a length of the prompt, or the others.
     pub fn rates_mut(&mut self, above: Option<u64>) -> &mut Rates {
         match above {
@@ -262,24 +292,34 @@ impl Price {
         is_changed
     }
 
-    /// Takes from a plan's price what this one says nothing about: fees for tools, and factors for options.
-    pub fn keep_unlisted(&mut self, before: &plan::Price) {
+    /// Takes from a plan's price what this one says nothing about: fees for tools, and prices for options and long prompts. Returns
+    /// whether it has taken prices of tokens, which do not follow the list's.
+    pub fn keep_unlisted(&mut self, before: &plan::Price) -> bool {
         let listed_items: Vec<&str> = self.all_rates().flatten().map(|(item, _)| item.name()).collect();
         for (name, rate) in &before.quantities {
             if rate.is_fixed && name.ends_with("_requests") && !listed_items.contains(&name.as_str()) {
-                // The other names of items are constants. The command ends soon, so these few may stay in memory too.
-                self.base.rates.insert(Item::Each(name.clone().leak()), rate.per_million / TOKENS_PER_PRICE);
+                self.base.rates.extend([read_quantity(name, *rate)]);
             }
         }
         let listed_values: Vec<String> =
             self.factors.keys().chain(self.tables.keys()).flat_map(Conditions::values).cloned().collect();
         let tiers =
             before.service_tiers.iter().map(|(tier, percent)| (make_condition(SERVICE_TIER, tier), *percent));
-        for (conditions, percent) in tiers.chain(before.factors.clone()) {
-            if !conditions.values().all(|value| listed_values.contains(value)) {
-                self.factors.insert(conditions, percent);
-            }
+        let is_listed =
+            |conditions: &Conditions| conditions.values().all(|value| listed_values.contains(value));
+        self.factors
+            .extend(tiers.chain(before.factors.clone()).filter(|(conditions, _)| !is_listed(conditions)));
+
+        let mut has_own_amounts = false;
+        for (conditions, table) in before.tables.iter().filter(|(conditions, _)| !is_listed(conditions)) {
+            self.tables.insert(conditions.clone(), Table::from_plan(table, before));
+            has_own_amounts = true;
         }
+        if self.base.above.is_empty() && !before.above.is_empty() {
+            self.base.above = Table::from_plan(before, before).above;
+            has_own_amounts = true;
+        }
+        has_own_amounts
     }
 
     /// Multiplies all amounts that factors change. `millionths`: 1 100 000 adds a tenth.

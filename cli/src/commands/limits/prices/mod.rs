@@ -190,8 +190,10 @@ impl Selection {
             }
             let find_entry = |name: &str| target?.plan.prices.as_ref()?.models.get(&*pattern_of(name));
             // A date without an entry has the price of its plain name.
-            if let Some(before) = find_entry(&model.name).or_else(|| find_entry(strip_date(&model.name)?)) {
-                model.price.keep_unlisted(before);
+            if let Some(before) = find_entry(&model.name).or_else(|| find_entry(strip_date(&model.name)?))
+                && model.price.keep_unlisted(before)
+            {
+                notes.add(Reason::NotListed, &model.name, "");
             }
         }
         let lines: BTreeMap<String, Line> = models
