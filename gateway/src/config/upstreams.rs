@@ -358,10 +358,13 @@ impl GatewayConfig {
             self.upstreams.iter().enumerate().filter(|(_, later)| later.named_patterns().next().is_some())
         {
             let hides = |earlier: &&Upstream| {
+                let takes = |pattern: &str| {
+                    !earlier.is_foreign_model(pattern)
+                        && later.dialect.apis().iter().any(|api| earlier.speaks_for(api, pattern))
+                };
                 earlier.other_models.is_none()
                     && earlier.takes_all_models()
-                    && !later.named_patterns().all(|pattern| earlier.is_foreign_model(pattern))
-                    && later.dialect.apis().iter().any(|api| earlier.speaks(api))
+                    && later.named_patterns().any(takes)
             };
             let hiding = self.upstreams[..at].iter().filter(hides);
             hidden.extend(hiding.map(|earlier| HiddenUpstream { name: &later.name, behind: &earlier.name }));

@@ -365,6 +365,10 @@ mod tests {
             )
         };
         assert_eq!(hidden(&config), ["router openai", "router own"]);
+        let mut behind_anthropic = config.clone();
+        behind_anthropic.upstreams[0].dialect = Anthropic;
+        behind_anthropic.upstreams[0].models_in_openai_api = vec!["claude-*".into()];
+        assert!(hidden(&behind_anthropic).is_empty());
         config.upstreams[0].other_models = Some(false);
         assert!(hidden(&config).is_empty());
         for at in [0, 1, 3] {
