@@ -185,7 +185,7 @@ pub(crate) const RETRY_WAIT_MS: std::ops::Range<u64> = 250..500;
 /// While a request waits for one upstream, it asks for the full ones without a line this often.
 pub(crate) const FULL_QUOTA_PAUSE: Duration = Duration::from_secs(1);
 
-/// How often a request gives up its reservation to wait for quotas again. Each time it uses a name of its idempotency key.
+/// How often a request gives up its reservation to wait for quotas or for a slot. Each time it uses a name of its idempotency key.
 pub(crate) const WAITS_AGAIN_MAX: u32 = 3;
 
 /// How often the gateway reads the files with API keys.
@@ -375,15 +375,21 @@ pub(crate) const ON_SHARDS_MAX: usize = 100_000;
 /// Further models that one request may name, such as those to fall back to. Each needs a search of the price book.
 pub(crate) const MODELS_PER_REQUEST_MAX: usize = 32;
 
-/// Requests of one user that may hold their likely amount on rates and quotas, at one gateway. An agent runs ten subagents at once.
+/// Requests of one user that may hold their likely amount on rates and quotas, at one gateway.
 pub(crate) const LIKELY_PER_USER_MAX: u64 = 16;
 
 /// The same for one tenant.
 pub(crate) const LIKELY_PER_TENANT_MAX: u64 = 32;
 
-/// Above this many tokens a minute, both numbers grow in proportion to the limit, for requests that continue a conversation. The
-/// debt that they can cause then takes the same time to repay.
+/// Both numbers are right for a limit of this many tokens a minute. For conversations they follow the limit, so the debt that these
+/// can cause takes the same time to repay.
 pub(crate) const LIKELY_GROWTH_TOKENS_PER_MINUTE: u64 = 500_000;
+
+/// A conversation is long from this estimate of its prompt on. The tools and instructions of a coding agent alone are longer.
+pub(crate) const LONG_CONVERSATION_TOKENS: u64 = 8_192;
+
+/// The long conversations of one user that hold their likely amount under any limit. An agent runs ten sub-agents at once.
+pub(crate) const LONG_CONVERSATIONS_PER_USER_MIN: u64 = 10;
 
 /// The tenths of a prompt that are likely to be cached, if it contains an earlier answer of the model.
 pub(crate) const LIKELY_CACHED_TENTHS: u64 = 9;

@@ -11,7 +11,7 @@ use holdfast_proto::ledger::plan::{Rule, TokenClasses, TokenWeights};
 pub use self::quotas::predict_default_attempts;
 pub(crate) use self::quotas::{QuotaLimit, QuotaTarget};
 use crate::config::Requests;
-use crate::limits::{LIKELY_CACHED_TENTHS, STORED_CONVERSATION_TOKENS};
+use crate::limits::{LIKELY_CACHED_TENTHS, LONG_CONVERSATION_TOKENS, STORED_CONVERSATION_TOKENS};
 use crate::llm::{Estimate, PromptTraits};
 
 /// What a request may use, before the `counts` of any limit apply.
@@ -23,7 +23,16 @@ pub(crate) struct TokenForecast {
     /// The maximum of the completions. 0 if the body has none.
     max_tokens: u64,
     pub(crate) streams: bool,
-    pub(crate) has_earlier_answer: bool,
+    pub(crate) conversation: Conversation,
+}
+
+/// How much a prompt repeats of earlier turns, which the provider has probably cached.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Conversation {
+    /// It contains no answer of the model.
+    New,
+    Short,
+    Long,
 }
 
 /// A reservation has one amount for all these limits, so the largest applies.
@@ -55,13 +64,20 @@ impl TokenForecast {
         let likely_prompt = prompt.saturating_sub(traits.file_excess_tokens);
         let cached = if traits.has_earlier_answer { likely_prompt / 10 * LIKELY_CACHED_TENTHS } else { 0 };
         let stored = if traits.continues_stored { STORED_CONVERSATION_TOKENS } else { 0 };
+        let conversation = if !traits.has_earlier_answer {
+            Conversation::New
+        } else if likely_prompt < LONG_CONVERSATION_TOKENS {
+            Conversation::Short
+        } else {
+            Conversation::Long
+        };
         let none = TokenClasses::default();
         TokenForecast {
             likely: TokenClasses { input: likely_prompt - cached, cached, output: likely_completion, ..none },
             whole: TokenClasses { input: prompt.saturating_add(stored), output: completion, ..none },
             max_tokens: if is_bounded { completion } else { 0 },
             streams: false,
-            has_earlier_answer: traits.has_earlier_answer,
+            conversation,
         }
     }
 

@@ -58,7 +58,7 @@ async fn sixty_agents_with_one_key_fit_anthropics_quota() {
         let world = World::new(&plan("", &example("anthropic-tokens"))).await;
         let names = ["a", "b"].into_iter().take(gateway_count);
         let gateways = join_all(names.map(|name| world.gateway(name, name_upstream("anthropic")))).await;
-        let turn = endless(turn(MODEL, 2_000));
+        let turn = endless(turn(MODEL, 10_000));
         let running = join_all(
             gateways.iter().cycle().take(60).map(|gateway| begin(gateway, "ada", &[NO_WAIT], &turn)),
         )
@@ -71,12 +71,13 @@ async fn sixty_agents_with_one_key_fit_anthropics_quota() {
 async fn the_smallest_limit_decides_how_many_conversations_hold_the_likely_amount() {
     let large = with_bucket(&example(RATE), "amount: 1_000_000, per: 1m");
     let small_quota = with_bucket(&example("anthropic-tokens"), "amount: 750_000, per: 1m");
-    let conversation = endless(turn(MODEL, 10));
+    let conversation = endless(turn(MODEL, 7_000));
     // The limits, the tenant's own amount of the rate, the request, and how many hold the likely amount.
     for (limits, own_amount, turn, count) in [
         (large.clone(), None, conversation.clone(), 32),
         (large.clone(), None, as_first_turn(conversation.clone()), 16),
-        (large.clone(), Some(400_000), conversation.clone(), 16),
+        (large.clone(), None, endless(turn(MODEL, 10)), 16),
+        (large.clone(), Some(300_000), conversation.clone(), 10),
         (rate_without_burst(), Some(1_250_000), conversation.clone(), 40),
         (large.clone() + &small_quota, None, conversation.clone(), 24),
         (large + &small_quota.replace("    wait_max: 30s\n", ""), None, conversation, 24),

@@ -18,11 +18,7 @@ pub(super) fn try_take_permit(
     forecast: &TokenForecast,
     candidate: &Candidate,
 ) -> Option<LikelyPermit> {
-    services.likely_permits.try_take(request, |overrides| {
-        // A job without earlier answers has no cache, and its likely amount can be far too low.
-        if !forecast.has_earlier_answer {
-            return 0;
-        }
+    services.likely_permits.try_take(request, forecast.conversation, |overrides| {
         let rates = policy.rates_for(request).map(|rate| {
             let applies = |known: &&RateOverride| {
                 known.limit == rate.id && (known.user.is_none() || known.user == request.user)

@@ -8,7 +8,11 @@ use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, TenantId, UserId};
 use parking_lot::Mutex;
 
-use crate::limits::{LIKELY_GROWTH_TOKENS_PER_MINUTE, LIKELY_PER_TENANT_MAX, LIKELY_PER_USER_MAX};
+use crate::forecast::Conversation;
+use crate::limits::{
+    LIKELY_GROWTH_TOKENS_PER_MINUTE, LIKELY_PER_TENANT_MAX, LIKELY_PER_USER_MAX,
+    LONG_CONVERSATIONS_PER_USER_MIN,
+};
 
 /// The permits that are in use at this gateway.
 #[derive(Default)]
@@ -19,10 +23,17 @@ pub(crate) struct LikelyPermits {
 
 #[derive(Default)]
 struct TenantPermits {
-    /// The user of each permit.
-    users: Vec<Option<UserId>>,
+    /// One for each permit.
+    holders: Vec<Holder>,
     /// From the ledger's last admission of this tenant.
     overrides: Vec<RateOverride>,
+}
+
+/// A user's long conversations are counted apart, so that an agent's small requests take no permit from them.
+#[derive(Clone, PartialEq, Eq)]
+struct Holder {
+    user: Option<UserId>,
+    has_long_conversation: bool,
 }
 
 /// A rate whose size in the ledger is not the one in the plan.
@@ -37,31 +48,45 @@ pub(crate) struct RateOverride {
 pub(crate) struct LikelyPermit {
     permits: Arc<LikelyPermits>,
     tenant: TenantId,
-    user: Option<UserId>,
+    holder: Holder,
+}
+
+/// The most permits of a tenant, and of one of its users, under a limit of this size.
+fn count_permits(conversation: Conversation, tokens_per_minute: u64) -> (u64, u64) {
+    let scale = |most: u64| most.saturating_mul(tokens_per_minute) / LIKELY_GROWTH_TOKENS_PER_MINUTE;
+    let of_tenant = scale(LIKELY_PER_TENANT_MAX).max(LIKELY_PER_TENANT_MAX);
+    match conversation {
+        // A job without earlier answers has no cache, and its likely amount can be far too low.
+        Conversation::New => (LIKELY_PER_TENANT_MAX, LIKELY_PER_USER_MAX),
+        // Many people may chat at once, but one user with many short conversations is a job.
+        Conversation::Short => (of_tenant, LIKELY_PER_USER_MAX),
+        Conversation::Long => (of_tenant, scale(LIKELY_PER_USER_MAX).max(LONG_CONVERSATIONS_PER_USER_MIN)),
+    }
 }
 
 impl LikelyPermits {
-    /// A request without a user counts only for its tenant. `find_tokens_per_minute` gives the size of the request's limits, or 0 if
-    /// that size allows no further permits. It is called only if the usual permits are taken.
+    /// A request without a user counts only for its tenant. `find_tokens_per_minute` gives the size of the request's limits. It is
+    /// called only if the permits of the smallest limit are taken.
     pub(crate) fn try_take(
         self: &Arc<Self>,
         request: &Request,
+        conversation: Conversation,
         find_tokens_per_minute: impl FnOnce(&[RateOverride]) -> u64,
     ) -> Option<LikelyPermit> {
         let Request { tenant, user, .. } = request;
+        let holder = Holder { user: user.clone(), has_long_conversation: conversation == Conversation::Long };
         let mut by_tenant = self.by_tenant.lock();
-        let TenantPermits { users, overrides } = by_tenant.entry(tenant.clone()).or_default();
-        let of_user = users.iter().filter(|other| other.is_some() && *other == user).count();
+        let TenantPermits { holders, overrides } = by_tenant.entry(tenant.clone()).or_default();
+        let of_user = holders.iter().filter(|other| other.user.is_some() && **other == holder).count();
         let has_room = |tokens_per_minute: u64| {
-            let scale = |most: u64| most.saturating_mul(tokens_per_minute) / LIKELY_GROWTH_TOKENS_PER_MINUTE;
-            (users.len() as u64) < scale(LIKELY_PER_TENANT_MAX)
-                && (of_user as u64) < scale(LIKELY_PER_USER_MAX)
+            let (tenant_max, user_max) = count_permits(conversation, tokens_per_minute);
+            (holders.len() as u64) < tenant_max && (of_user as u64) < user_max
         };
-        if !has_room(LIKELY_GROWTH_TOKENS_PER_MINUTE) && !has_room(find_tokens_per_minute(overrides)) {
+        if !has_room(0) && !has_room(find_tokens_per_minute(overrides)) {
             return None;
         }
-        users.push(user.clone());
-        Some(LikelyPermit { permits: Arc::clone(self), tenant: tenant.clone(), user: user.clone() })
+        holders.push(holder.clone());
+        Some(LikelyPermit { permits: Arc::clone(self), tenant: tenant.clone(), holder })
     }
 
     pub(crate) fn note_overrides(&self, tenant: &TenantId, overrides: Vec<RateOverride>) {
@@ -74,11 +99,11 @@ impl LikelyPermits {
 impl Drop for LikelyPermit {
     fn drop(&mut self) {
         let mut by_tenant = self.permits.by_tenant.lock();
-        let Some(TenantPermits { users, .. }) = by_tenant.get_mut(&self.tenant) else { return };
-        if let Some(at) = users.iter().position(|user| *user == self.user) {
-            users.swap_remove(at);
+        let Some(TenantPermits { holders, .. }) = by_tenant.get_mut(&self.tenant) else { return };
+        if let Some(at) = holders.iter().position(|holder| *holder == self.holder) {
+            holders.swap_remove(at);
         }
-        if users.is_empty() {
+        if holders.is_empty() {
             by_tenant.remove(&self.tenant);
         }
     }
@@ -105,7 +130,7 @@ mod tests {
                 minimum: Amounts::NONE,
                 hold_ttl_ms: None,
             };
-            Vec::from_iter(std::iter::from_fn(|| permits.try_take(&request, |_| 0)))
+            Vec::from_iter(std::iter::from_fn(|| permits.try_take(&request, Conversation::New, |_| 0)))
         };
         let of_ada = take_all("acme", Some("ada"));
         let without_user = take_all("acme", None);
