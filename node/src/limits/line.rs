@@ -38,6 +38,13 @@ pub(crate) const LISTED_PLACES_PER_MS: u64 = 32;
 pub(crate) const PACE_WINDOW_MS: u64 = 4_000;
 pub(crate) const PACE_CALLS_MIN: u32 = 16;
 
+/// Until a line has a faster pace, a request is taken to keep its slot for this long. So a flood cannot fill the line with requests
+/// that will only poll until their time is over.
+pub(crate) const SLOT_USE_MS: u64 = 1_000;
+
+/// For each slot, so many requests of one user may wait, however short their time is.
+pub(crate) const WAITERS_PER_SLOT_MIN: u64 = 4;
+
 /// One settlement corrects its tenant's share by at most what the bucket refills in this time. So one wrong usage figure
 /// cannot keep a tenant at the end of a line for long.
 pub(crate) const CORRECTION_REFILL_MS: u64 = 60_000;

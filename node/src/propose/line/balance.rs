@@ -13,6 +13,7 @@ use holdfast_ledger::ids::{TenantId, UserId};
 
 use crate::limits::line::{
     CORRECTION_REFILL_MS, FORECAST_MS_MIN, FORECAST_PLACES_PER_MS, PACE_CALLS_MIN, PACE_WINDOW_MS,
+    SLOT_USE_MS, WAITERS_PER_SLOT_MIN,
 };
 
 type Owner = (TenantId, Option<UserId>);
@@ -199,11 +200,7 @@ impl BalanceLine {
         self.order.is_running(ticket)
     }
 
-    /// Whether a bucket cannot cover this place and its user's other places within `left_ms`, even if all reserved
-    /// amounts were returned.
-    ///
-    /// Most requests reserve more than they use, and return the rest. So a line may move much faster than the bucket
-    /// refills. That is why the user's other places count only once the pace is known.
+    /// Whether this place will hardly get its turn within `left_ms`.
     pub(super) fn is_hopeless(
         &self,
         ticket: Ticket,
@@ -211,14 +208,35 @@ impl BalanceLine {
         left_ms: u64,
         now_ms: u64,
     ) -> bool {
+        if balance.refill.is_some() {
+            self.exceeds_refill(ticket, balance, left_ms, now_ms)
+        } else {
+            self.exceeds_slots(ticket, balance, left_ms, now_ms)
+        }
+    }
+
+    /// Whether a concurrency cap cannot serve this place and its user's other places in time.
+    fn exceeds_slots(&self, ticket: Ticket, balance: &BalanceDemand, left_ms: u64, now_ms: u64) -> bool {
+        let wanted = self.by_owner.get(&self.entries[&ticket].owner).copied().unwrap_or(0);
+        let slots = balance.available.saturating_add_unsigned(balance.held);
+        let turns = (left_ms / SLOT_USE_MS).max(WAITERS_PER_SLOT_MIN);
+        let is_pace_enough = self.pace.calls >= PACE_CALLS_MIN / 2
+            && self.estimate_wait_ms(wanted, balance, now_ms).is_some_and(|ms| ms <= left_ms);
+        wanted > slots.saturating_mul(turns.into()) && !is_pace_enough
+    }
+
+    /// Whether a bucket cannot cover this place and its user's other places within `left_ms`, even if all reserved
+    /// amounts were returned.
+    ///
+    /// Most requests reserve more than they use, and return the rest. So a line may move much faster than the bucket
+    /// refills. That is why the user's other places count only once the pace is known.
+    fn exceeds_refill(&self, ticket: Ticket, balance: &BalanceDemand, left_ms: u64, now_ms: u64) -> bool {
         let window_ms = now_ms.saturating_sub(self.pace.since_ms);
         let knows_pace = self.pace.calls >= PACE_CALLS_MIN / 2 && window_ms >= PACE_WINDOW_MS / 2;
         let owner_cost = if knows_pace { self.by_owner.get(&self.entries[&ticket].owner) } else { None };
         let wanted = owner_cost.copied().unwrap_or(balance.cost.into());
         let missing = wanted.saturating_sub(balance.available).saturating_sub_unsigned(balance.held);
-        balance.refill.is_some()
-            && missing > 0
-            && self.estimate_wait_ms(missing, balance, now_ms).is_none_or(|ms| ms > left_ms)
+        missing > 0 && self.estimate_wait_ms(missing, balance, now_ms).is_none_or(|ms| ms > left_ms)
     }
 
     pub(super) fn has_several_places(&self) -> bool {

@@ -61,9 +61,9 @@ fn a_wait_keeps_its_age_at_a_new_leader_and_a_tenant_has_its_share_of_places() {
     leader.now_ms += 1_000;
     assert_eq!(waiting(&leader.ask(&mut old)), None);
 
-    let places = (0..PLACES_MAX)
-        .take_while(|_| waiting(&leader.ask(&mut caller("flood", 1, 5_000))).is_some())
-        .count() as u64;
+    let flood = |user: u64| Caller { user: Some(user.to_string().leak()), ..caller("flood", 1, 5_000) };
+    let places =
+        (0..PLACES_MAX).take_while(|user| waiting(&leader.ask(&mut flood(*user))).is_some()).count() as u64;
     assert_eq!(places, PLACES_MAX / 2 + 1, "shares bind when more than half is taken");
     assert!(waiting(&leader.ask(&mut old)).is_some());
 }
@@ -262,4 +262,24 @@ fn a_caller_that_does_not_wait_is_told_when_the_line_ends() {
         assert_eq!(failure.facts.retry_after_ms, Some(retry_after_ms));
         assert_eq!(failure.waiting(), None);
     }
+}
+
+#[test]
+fn only_a_few_requests_for_each_slot_join_the_line_unless_it_moves_fast() {
+    let mut leader = Leader::new("slots: { scope: tenant, unit: slots, concurrency: 2, wait_max: 5s }");
+    let mut running = Vec::from_iter((0..2).map(|_| expect_id(leader.ask(&mut caller("free", 1, 0)))));
+    let join = |leader: &mut Leader, user| {
+        let mut caller = Caller { user, ..caller("free", 1, 5_000) };
+        waiting(&leader.ask(&mut caller)).map(|_| caller)
+    };
+    let mut waiters = Vec::from_iter((0..300).filter_map(|_| join(&mut leader, None)));
+    assert_eq!(waiters.len(), 10);
+
+    for waiter in &mut waiters[..9] {
+        leader.now_ms += 10;
+        leader.release(running.remove(0));
+        running.push(expect_id(leader.ask(waiter)));
+    }
+    assert_eq!((0..300).filter_map(|_| join(&mut leader, None)).count(), 300);
+    assert!(join(&mut leader, Some("colleague")).is_some());
 }
