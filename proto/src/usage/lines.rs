@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::ser::SerializeMap;
 use serde_json::{Value as Json, json};
 
+use super::sums::FIRST_CLASS;
 use super::{ColumnType, SUMS, Sums, Value};
 use crate::csv::put_text;
 use crate::documents;
@@ -69,6 +70,16 @@ impl Members for LineSums {
 
 /// The titles and the rows: the values of `by`, the currency, the cost and all sums.
 pub fn lines_csv(by: &[String], rows: &[UsageLine]) -> Vec<u8> {
+    lines_csv_in_unit(by, rows, None)
+}
+
+/// As [`lines_csv`]. With a plan's `unit_name`, that is the title of `tokens`, and the classes of tokens appear only if a row has some.
+#[doc(hidden)]
+pub fn lines_csv_in_unit(by: &[String], rows: &[UsageLine], unit_name: Option<&str>) -> Vec<u8> {
+    let (totals, classes) = SUMS.split_at(FIRST_CLASS);
+    let has_classes = || rows.iter().any(|row| classes.iter().any(|class| line_sum(row, class) != 0));
+    let shown = if unit_name.is_none() || has_classes() { &SUMS[..] } else { totals };
+    let title = |name: &&'static str| if *name == "tokens" { unit_name.unwrap_or(name) } else { name };
     let mut out = Vec::new();
     let mut put_line = |values: &[String], currency: Option<&String>, rest: String| {
         // Every row has its currency anyway.
@@ -81,9 +92,9 @@ pub fn lines_csv(by: &[String], rows: &[UsageLine]) -> Vec<u8> {
         }
         out.extend(rest.bytes().chain(*b"\r\n"));
     };
-    put_line(by, None, format!("currency,cost,{}", SUMS.join(",")));
+    put_line(by, None, format!("currency,cost,{}", Vec::from_iter(shown.iter().map(title)).join(",")));
     for row in rows {
-        let sums = SUMS.map(|name| line_sum(row, name).to_string());
+        let sums = Vec::from_iter(shown.iter().map(|name| line_sum(row, name).to_string()));
         put_line(&row.values, Some(&row.currency), format!("{},{}", cost(row), sums.join(",")));
     }
     out

@@ -24,7 +24,7 @@ pub(crate) use details::{decode_details, optional_details};
 pub use filter::{Selector, is, parse_filter};
 pub use holdfast_ledger::Details;
 pub use json::{UsageRow, put_row_json, row_json};
-pub use lines::{LineSums, SumLine, line_sum, lines_csv};
+pub use lines::{LineSums, SumLine, line_sum, lines_csv, lines_csv_in_unit};
 pub use reversal::{REVERSAL, is_reversal, reversal_of};
 pub use row::{RowContext, history_event, put_any_row, put_row, put_row_by_rules, read_row, read_statement};
 pub use runs::{FULL_CEILING, NO_PRICE};

@@ -27,7 +27,7 @@ pub const SUMS: [&str; 13] = [
 ];
 
 /// The index of the first class of tokens in [`SUMS`].
-const FIRST_CLASS: usize = SUMS.len() - CLASSES.len();
+pub(super) const FIRST_CLASS: usize = SUMS.len() - CLASSES.len();
 /// The index of `rows` in `SUMS`.
 const ROW_COUNT: usize = 0;
 /// The index of `requests` in `SUMS`. `tokens` and `micros` follow it.

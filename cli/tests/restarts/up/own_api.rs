@@ -141,3 +141,18 @@ fn a_provider_beside_the_plan_for_an_api_gets_a_warning() {
     let _up = home.start(command);
     assert!(home.log().contains("the plan is for an ordinary API"), "{}", home.log());
 }
+
+#[test]
+fn an_invoice_has_the_plans_unit_and_can_be_grouped_by_tier() {
+    let home = Home::new();
+    let _up = home.start_without_provider(&["--plan=api"]);
+    home.table("tenant set gamma --tier pro");
+    for (tenant, credits) in [("acme", 1), ("beta", 20), ("gamma", 300)] {
+        home.table(&format!("report {tenant} --route http --amount credits={credits}"));
+    }
+    let csv = home.table("usage report --by tier --csv");
+    let wanted = "\"tier\",currency,cost,rows,requests,credits,micros,refused\r\n\
+                  \"free\",,0.000000,2,2,21,0,0\r\n\"pro\",,0.000000,1,1,300,0,0\r\n";
+    assert_eq!(csv, wanted);
+    assert_eq!(home.call("GET", "/api/me", "").1["has_routes"], false);
+}

@@ -49,6 +49,8 @@ documents! {
         currency: Option<String> = currency.map(Into::into),
         /// False for an ordinary API: the plan has no prices, and it names its own unit or the gateway has no provider
         has_models: bool = has_models(call, plan),
+        /// Whether the plan has several routes
+        has_routes: bool = plan.is_some_and(|plan| plan.routes.len() > 1),
         has_provider: bool = has_provider(call),
         /// The plan's name for tokens, such as `credits`
         unit_name: Option<String> = unit_name,

@@ -504,6 +504,7 @@ export type Me = {
   freezes: Array<Freeze>;
   has_models: boolean;
   has_provider: boolean;
+  has_routes: boolean;
   key_days_max: Count | null;
   key_prefix: string | null;
   key_tenants: Array<string>;

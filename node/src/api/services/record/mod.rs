@@ -10,7 +10,8 @@ mod rates;
 mod reading;
 mod reverse;
 pub(super) mod statements;
-pub(super) mod traffic;
+pub(super) mod tiers;
+mod traffic;
 mod turns;
 
 use std::sync::Arc;

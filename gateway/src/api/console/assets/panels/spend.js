@@ -25,8 +25,16 @@ import { SERIES_MAX, grouped, isForeign, plotOf, report, total, wholeReport } fr
 
 const TABLE_ROWS_MAX = 100;
 
-/** @type {(split: [string, string]) => [string, string]} */
-const withRouteForModel = (split) => (split[0] === "model" ? ["route", "route"] : split);
+/**
+ * An ordinary API has routes in place of models. A single route is worth a split only if there is no other one.
+ * @param {[string, string][]} splits
+ * @returns {[string, string][]}
+ */
+function withoutModels(splits) {
+  const others = splits.filter(([id]) => id !== "model" && hasColumn(id));
+  if (!me.has_routes && others.length > 0) return others;
+  return splits.flatMap((split) => (split[0] === "model" ? [["route", "route"]] : others.filter((other) => other === split)));
+}
 
 /**
  * @param {Sums[]} lines
@@ -124,7 +132,7 @@ export function spendPanel({ parameters, range, filters, splits, advice, open })
   ];
   const measures = me.currency ? all : all.slice(1);
   const [measure, measured] = measures.find(([id]) => id === parameters.get("measure")) ?? measures[0];
-  const offered = me.has_models ? splits : splits.map(withRouteForModel).filter(([id]) => hasColumn(id));
+  const offered = me.has_models ? splits : withoutModels(splits);
   const [column, title] = offered.find(([id]) => id === parameters.get("by")) ?? offered[0];
   const { step } = columnsOf(range);
   const whole = wholeReport(range, filters, [step, column], SERIES_MAX);

@@ -172,7 +172,8 @@ function exportRows(period, periodText, filters) {
 function plotCard(range, filters) {
   const { step } = columnsOf(range);
   const content = loaded(async () => {
-    const column = me.has_models ? "model" : "route";
+    const kindOfWork = me.has_routes ? "route" : "tenant";
+    const column = me.has_models ? "model" : kindOfWork;
     const lines = await report(range, filters, [step, column], SERIES_MAX);
     const plot = plotOf("Requests", range, lines, column, "requests");
     const sums = [
