@@ -63,7 +63,7 @@ impl Admitted {
         self.running.settle().await;
     }
 
-    /// As [`Admitted::finish`], with these amounts. Units that were not reserved are ignored. Missing `tokens` and `micros` count as 0,
+    /// As [`Admitted::finish`], with these amounts. Units that were not reserved are booked as a report. Missing `tokens` and `micros` count as 0,
     /// but after [`Request::estimate`](crate::Request::estimate), tokens without `micros` pay the held money as an estimate.
     pub async fn settle(self, used: Amounts) {
         self.running.reader.set_usage(Some(used.into()));

@@ -82,7 +82,7 @@ impl Limiter {
     ///   a limit needs.
     /// - *Unavailable* if neither the ledger nor an emergency shard can admit it now, or if the route requires another estimator.
     pub async fn admit(&self, request: Request) -> Result<Admitted, CallError> {
-        let request = CheckedRequest::new(&request)?;
+        let request = CheckedRequest::new(&request.without_empty_hold())?;
         let (answer, answered) = oneshot::channel();
         // A task of its own outlives the caller, and ends whatever it has begun.
         let running = Arc::clone(&self.0).run(request, answer);

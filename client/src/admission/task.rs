@@ -15,12 +15,13 @@ use tokio::sync::oneshot;
 use super::admitted::Admitted;
 use super::engine::link::outage::Outage;
 use super::engine::policy::{NamedRequest, Policy};
+use super::engine::reports::Origin;
 use super::engine::{AdmissionWaiter, AdmitOptions, Execution, Grant, Owner, Refusal, StartError};
 use super::request::{CheckedRequest, RequestContext};
 use super::state::LimiterState;
 use crate::core::OperationEnd;
-use crate::metering::{MeterReader, OpenBooking, RunningRequest, Terms, UsageToBook};
-use crate::{Amounts, CallError, ErrorReason, Failure, FieldError};
+use crate::metering::{MeterReader, OpenBooking, RunningRequest, Terms, UnheldUsage, UsageToBook};
+use crate::{CallError, ErrorReason, Failure, FieldError};
 
 /// The end of a request. The task drops the sender when it has booked it.
 type EndMessage = (UsageToBook, oneshot::Sender<()>);
@@ -77,9 +78,11 @@ impl LimiterState {
         })));
 
         // Wait for the usage, and book it. Dropping `_done` afterwards wakes the caller.
-        let (UsageToBook { end, details, is_unknown }, _done) =
-            self.wait_for_end(&execution, reader, ended).await;
-        let end = self.drop_unreserved_units(end, &reserved);
+        let (mut usage, _done) = self.wait_for_end(&execution, reader, ended).await;
+        if let Some(unheld) = UnheldUsage::split_off(&mut usage, &reserved) {
+            self.report_unheld(unheld, &context.checked).await;
+        }
+        let UsageToBook { end, details, is_unknown } = usage;
         self.admission.check_settled_money(&request.tenant, Some(request), &reserved, &end);
         self.accounting.traffic.count_envoy_usage(request, end.actual);
         key_claim.end(&end);
@@ -152,19 +155,26 @@ impl LimiterState {
         message.map_or((UsageToBook::as_held(), None), |(ending, done)| (ending, Some(done)))
     }
 
-    /// Removes the usage of units that were not reserved. The ledger would refuse such a settlement, and the hold would
-    /// never end.
-    fn drop_unreserved_units(&self, mut end: OperationEnd, reserved: &Amounts) -> OperationEnd {
-        let stated = end.actual;
-        for (unit, amount) in stated.iter().filter(|(unit, _)| reserved.get(*unit).is_none()) {
-            end.actual.set(unit, None);
-            if amount > 0
-                && let Some(requests) = self.log_throttle.note_problem("unit")
-            {
-                tracing::warn!(requests, %unit, "the usage of a unit is not booked, because the request has not reserved that unit");
-            }
+    async fn report_unheld(&self, UnheldUsage { used, details }: UnheldUsage, checked: &CheckedRequest) {
+        if let Some(requests) = self.log_throttle.note_problem("unit") {
+            tracing::warn!(
+                requests,
+                "usage is booked in a unit that the request has not held, so limits on that unit refuse nobody"
+            );
         }
-        end
+        let mut request = checked.request.clone();
+        request.amounts = used;
+        let reports = &self.accounting.reports;
+        let details = self.admission.make_details(details);
+        reports
+            .book_later(reports.new_report(
+                request,
+                checked.labels.clone(),
+                None,
+                Origin::MeasuredOverrun,
+                details,
+            ))
+            .await;
     }
 }
 

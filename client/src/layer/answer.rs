@@ -35,7 +35,7 @@ pub(crate) fn make_refusal_response(error: &CallError, request: &HeaderMap, now_
     let mut problem = Map::new();
     problem.insert("title".into(), status.canonical_reason().into());
     problem.insert("status".into(), status.as_u16().into());
-    problem.insert("detail".into(), detail.into());
+    problem.insert("detail".into(), detail.as_str().into());
     problem.insert("code".into(), code.into());
     let mut headers = vec![(HeaderName::from_static("content-type"), "application/problem+json".to_owned())];
     match error.failure() {
@@ -76,25 +76,44 @@ pub(crate) fn make_refusal_response(error: &CallError, request: &HeaderMap, now_
     response
 }
 
+/// Gives a service's own refusal the headers of the usual one that it lacks, except those about the body.
+pub(super) fn add_usual_headers(own: &mut HeaderMap, usual: &HeaderMap) {
+    for (name, value) in
+        usual.iter().filter(|(name, _)| *name != "content-type" && !name.as_str().starts_with("grpc-"))
+    {
+        own.entry(name).or_insert_with(|| value.clone());
+    }
+}
+
 /// What every response to a refused request says.
-struct ErrorSummary<'a> {
+struct ErrorSummary {
     status: StatusCode,
     /// The name of the error, for programs.
     code: &'static str,
     /// The explanation, for people.
-    detail: &'a str,
+    detail: String,
 }
 
-fn summarize_error(error: &CallError) -> ErrorSummary<'_> {
+fn summarize_error(error: &CallError) -> ErrorSummary {
+    if let Some(detail) = error.failure().and_then(Failure::describe_for_customer) {
+        return ErrorSummary { status: StatusCode::TOO_MANY_REQUESTS, code: "rate_limit_exceeded", detail };
+    }
     let (status, code, detail) = match error {
-        CallError::Rejected(failure) if failure.facts.rejection.is_some() => {
-            (StatusCode::TOO_MANY_REQUESTS, "rate_limit_exceeded", failure.message.as_str())
-        }
         CallError::Rejected(failure) if failure.reason == ErrorReason::Denied => {
             (StatusCode::FORBIDDEN, "model_not_allowed", failure.message.as_str())
         }
         CallError::Rejected(failure) => (StatusCode::CONFLICT, "refused", failure.message.as_str()),
-        CallError::Invalid(failure) => (StatusCode::BAD_REQUEST, "invalid_request", failure.message.as_str()),
+        CallError::Invalid(failure) if failure.has_wrong_input() => {
+            (StatusCode::BAD_REQUEST, "invalid_request", failure.message.as_str())
+        }
+        CallError::Invalid(failure) => {
+            tracing::error!(%failure, "a request gets 500, because this program has asked for an invalid reservation");
+            (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "internal_error",
+                "the service has made a mistake, so the request was not served",
+            )
+        }
         CallError::Unavailable(failure) if failure.facts.metadata.contains_key("estimator") => {
             (StatusCode::SERVICE_UNAVAILABLE, "other_estimator", failure.message.as_str())
         }
@@ -103,7 +122,7 @@ fn summarize_error(error: &CallError) -> ErrorSummary<'_> {
             (StatusCode::SERVICE_UNAVAILABLE, "limiter_unavailable", detail)
         }
     };
-    ErrorSummary { status, code, detail }
+    ErrorSummary { status, code, detail: detail.to_owned() }
 }
 
 fn grpc_code(status: StatusCode) -> Code {
@@ -112,6 +131,7 @@ fn grpc_code(status: StatusCode) -> Code {
         StatusCode::FORBIDDEN => Code::PermissionDenied,
         StatusCode::CONFLICT => Code::AlreadyExists,
         StatusCode::BAD_REQUEST => Code::InvalidArgument,
+        StatusCode::INTERNAL_SERVER_ERROR => Code::Internal,
         _ => Code::Unavailable,
     }
 }

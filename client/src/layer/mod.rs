@@ -19,6 +19,7 @@ use self::free::FreeResponses;
 use self::source::Source;
 pub use self::streaming::{ReservingStream, Settling, StreamingLayer};
 use crate::client::Client;
+use crate::error::CallError;
 use crate::metering::{MeterReader, RunningRequest, Terms};
 use crate::reserve::request::Request;
 
@@ -28,6 +29,7 @@ use crate::reserve::request::Request;
 pub struct Used(pub Amounts);
 
 type RequestFn = dyn Fn(&request::Parts) -> Option<Request> + Send + Sync;
+type RefusalFn = dyn Fn(&CallError, &request::Parts) -> Option<http::Response<String>> + Send + Sync;
 type UsageFn = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
 
 /// Reserves before the inner service runs, and settles when its response begins. For streams and for tonic, add
@@ -42,7 +44,8 @@ type UsageFn = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
 /// - **Responses** get the quota headers of the gateway, unless they have them.
 /// - **Refused** requests get 429 with the headers and the `application/problem+json` of the gateway, and the inner service does
 ///   not run. While the ledger cannot decide, the status is 503. Callers of gRPC get `RESOURCE_EXHAUSTED` and `UNAVAILABLE`.
-///   An invalid name or amount gets 400, and a model that the plan does not allow gets 403.
+///   A wrong label value or model gets 400, and a model that the plan does not allow gets 403. Any other invalid reservation is
+///   logged, and gets 500. [`ReserveLayer::refusal`] writes your own responses.
 /// - **Read and check the body before this layer,** with a timeout. Otherwise a caller that sends no body keeps its hold for as long as
 ///   it likes, and a request that an extractor refuses pays its hold.
 /// - **A repeated idempotency key** gets 409, and the inner service does not run. The first request with the key has been charged, and
@@ -53,6 +56,7 @@ pub struct ReserveLayer {
     make_request: Arc<RequestFn>,
     measure: Arc<UsageFn>,
     free: FreeResponses,
+    write_refusal: Arc<RefusalFn>,
 }
 
 impl ReserveLayer {
@@ -79,7 +83,13 @@ impl ReserveLayer {
     fn from_source(source: Source, make_request: Arc<RequestFn>) -> ReserveLayer {
         let used =
             |response: &response::Parts| response.extensions.get::<Used>().map(|Used(amounts)| *amounts);
-        ReserveLayer { source, make_request, measure: Arc::new(used), free: FreeResponses::new(|_| false) }
+        ReserveLayer {
+            source,
+            make_request,
+            measure: Arc::new(used),
+            free: FreeResponses::new(|_| false),
+            write_refusal: Arc::new(|_, _| None),
+        }
     }
 
     /// Sets a closure that reads the used amounts from the response, for example from a header. `None`: they are not known.
@@ -103,6 +113,17 @@ impl ReserveLayer {
         self
     }
 
+    /// Sets a closure that writes the response to a refused request. `None`: the usual one. The response gets `Retry-After` and the quota
+    /// headers, unless it has them.
+    #[must_use]
+    pub fn refusal(
+        mut self,
+        write: impl Fn(&CallError, &request::Parts) -> Option<http::Response<String>> + Send + Sync + 'static,
+    ) -> ReserveLayer {
+        self.write_refusal = Arc::new(write);
+        self
+    }
+
     /// Settles at the end of the response's body, not at its beginning. So a stream keeps its slot, and pays what it has used.
     pub fn streaming(self) -> StreamingLayer {
         StreamingLayer(self)
@@ -118,9 +139,19 @@ impl ReserveLayer {
             head.extensions.insert(MeterReader::new(Terms::default(), None).new_meter());
             return Ok((http::Request::from_parts(head, body), None));
         };
-        let running = self.source.admit(to_reserve, &head.headers).await?;
+        let running = self.source.admit(to_reserve).await.map_err(|error| self.refuse(&error, &head))?;
         head.extensions.insert(running.reader.new_meter());
         Ok((http::Request::from_parts(head, body), Some(running)))
+    }
+
+    fn refuse(&self, error: &CallError, request: &request::Parts) -> http::Response<String> {
+        let usual = answer::make_refusal_response(error, &request.headers, self.source.ledger_ms());
+        if usual.status() == http::StatusCode::INTERNAL_SERVER_ERROR {
+            return usual;
+        }
+        let Some(mut own) = (self.write_refusal)(error, request) else { return usual };
+        answer::add_usual_headers(own.headers_mut(), usual.headers());
+        own
     }
 
     /// Waits for the inner service. Notes the usage that its response names, and adds the quota headers.

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_proto::figures::correct_advice;
-use tonic::codegen::http::{HeaderMap, Response};
 
-use super::answer;
 use crate::metering::{RunningRequest, admit_with_client};
 use crate::{CallError, Client, Request};
 
@@ -17,13 +15,8 @@ pub(super) enum Source {
 }
 
 impl Source {
-    /// The error is the response that refuses the request.
-    pub(super) async fn admit(
-        &self,
-        request: Request,
-        headers: &HeaderMap,
-    ) -> Result<RunningRequest, Response<String>> {
-        let admitted = match self {
+    pub(super) async fn admit(&self, request: Request) -> Result<RunningRequest, CallError> {
+        match self {
             Source::Client(client) => {
                 let least = request.minimum_amounts();
                 let mut admitted = admit_with_client(client, request).await;
@@ -36,8 +29,7 @@ impl Source {
             Source::Limiter(limiter) => {
                 limiter.admit(request).await.map(crate::Admitted::with_usage_deadline)
             }
-        };
-        admitted.map_err(|error| answer::make_refusal_response(&error, headers, self.ledger_ms()))
+        }
     }
 
     pub(super) fn ledger_ms(&self) -> u64 {

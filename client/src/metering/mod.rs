@@ -3,10 +3,12 @@
 mod meter;
 mod running;
 mod started;
+mod unheld;
 mod usage;
 
 pub(crate) use self::meter::{Bookkeeper, LATE_USAGE, MeterReader, Terms, UsageToBook};
 pub use self::meter::{Degrade, Meter};
 pub(crate) use self::running::{OpenBooking, RunningRequest};
 pub(crate) use self::started::admit_with_client;
+pub(crate) use self::unheld::UnheldUsage;
 pub use self::usage::Usage;

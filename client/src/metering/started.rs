@@ -9,7 +9,9 @@ use futures_util::future::BoxFuture;
 use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::ledger::{Amounts, ReservationId};
 
-use super::{Bookkeeper, LATE_USAGE, MeterReader, OpenBooking, RunningRequest, Terms, Usage, UsageToBook};
+use super::{
+    Bookkeeper, LATE_USAGE, MeterReader, OpenBooking, RunningRequest, Terms, UnheldUsage, Usage, UsageToBook,
+};
 use crate::client::Client;
 use crate::core::OperationEnd;
 use crate::error::CallError;
@@ -20,6 +22,7 @@ use crate::reserve::request::Request;
 /// A reservation that a [`Client`] has started. Dropping it settles it in the background.
 struct ClientHold {
     client: Client,
+    request: Request,
     /// `None` once it is settled.
     reservation: Option<Reservation>,
     end: OperationEnd,
@@ -30,6 +33,7 @@ pub(crate) async fn admit_with_client(
     client: &Client,
     request: Request,
 ) -> Result<RunningRequest, CallError> {
+    let request = request.without_empty_hold();
     let attempt = |name: Option<String>| {
         reserve_and_start(client, name.into_iter().fold(request.clone(), Request::idempotency_key))
     };
@@ -43,6 +47,7 @@ pub(crate) async fn admit_with_client(
     let quota = reservation.quota().to_vec();
     let hold = ClientHold {
         client: client.clone(),
+        request,
         reservation: Some(reservation),
         end: OperationEnd::guessed(Amounts::NONE),
     };
@@ -64,10 +69,11 @@ impl Bookkeeper for ClientBookkeeper {
 }
 
 impl OpenBooking for ClientHold {
-    fn book(
-        mut self: Box<Self>,
-        UsageToBook { end, details, is_unknown }: UsageToBook,
-    ) -> BoxFuture<'static, ()> {
+    fn book(mut self: Box<Self>, mut usage: UsageToBook) -> BoxFuture<'static, ()> {
+        if let Some(unheld) = UnheldUsage::split_off(&mut usage, &self.request.minimum_amounts()) {
+            self.report_in_background(unheld);
+        }
+        let UsageToBook { end, details, is_unknown } = usage;
         self.end = end;
         if let Some(reservation) = self.reservation.take_if(|_| is_unknown) {
             // The ledger calls the usage unknown at its deadline.
@@ -83,6 +89,21 @@ impl OpenBooking for ClientHold {
 }
 
 impl ClientHold {
+    fn report_in_background(&self, unheld: UnheldUsage) {
+        // The ledger has admitted this request, so its names are valid.
+        let (Ok(reserve), Ok(labels)) =
+            (self.request.to_reserve(0, 0), self.request.merge_labels(&self.client.labels))
+        else {
+            return;
+        };
+        match tokio::runtime::Handle::try_current() {
+            Ok(runtime) => {
+                drop(runtime.spawn(unheld.report(self.client.with_labels(labels), reserve.request)))
+            }
+            Err(error) => tracing::error!(%error, "usage without a hold was not booked"),
+        }
+    }
+
     /// Books `end`.
     async fn finish(&mut self) {
         let Some(reservation) = &mut self.reservation else { return };

@@ -148,6 +148,15 @@ impl Request {
         self
     }
 
+    /// A hold of 0 tokens is no hold. The ledger would refuse it as invalid.
+    pub(crate) fn without_empty_hold(mut self) -> Self {
+        if self.amounts.get(Unit::Tokens) == Some(0) {
+            self.amounts.set(Unit::Tokens, None);
+            self.minimum.set(Unit::Tokens, None);
+        }
+        self
+    }
+
     /// The amounts that must fit.
     pub(crate) fn minimum_amounts(&self) -> Amounts {
         self.minimum.iter().fold(self.amounts, |all, (unit, least)| all.with(unit, least))

@@ -17,7 +17,7 @@ async fn each_end_of_a_request_is_booked_once() {
     let refused = limiter.admit(asking(600)).await.unwrap_err();
     assert_eq!(refused.failure().unwrap().facts.retry_after_ms, Some(5_000), "{refused}");
     first.settle(tokens(200).with(Unit::Micros, 7)).await;
-    assert_eq!(world.used("acme", "tokens").await, 200, "money was not reserved");
+    assert_eq!(world.used("acme", "tokens").await, 200);
 
     limiter.admit(asking(100)).await.unwrap().release().await;
     drop(limiter.admit(asking(30)).await.unwrap());

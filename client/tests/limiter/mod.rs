@@ -1,6 +1,7 @@
 //! The `Limiter` on a ledger in memory. Time is virtual: a sleep ends as soon as all tasks are idle.
 
 mod endings;
+mod layer;
 mod meter;
 mod money;
 mod outages;

@@ -218,8 +218,11 @@ impl ErrorAnswer {
             _ => &failure.message,
         };
         let detail = format!("{who} is busy: {why}; try again later");
-        let members =
-            [("reason", ErrorReason::Overloaded.as_str()), ("effect", "none")].into_iter().chain(ceiling);
+        let share = failure.is_over_share().then_some(("share", "tenant"));
+        let members = [("reason", ErrorReason::Overloaded.as_str()), ("effect", "none")]
+            .into_iter()
+            .chain(ceiling)
+            .chain(share);
         ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, code, detail)
             .with_retry_after(1_000)
             .with_members(members.map(|(name, value)| (name.to_owned(), value.into())).collect())

@@ -99,9 +99,9 @@ fn write_draft(quotas: &RemainingQuota, out: &mut Writer<'_>) {
         ));
     }
     out.finish(const { name("ratelimit-policy") });
-    for (QuotaRow { quota, .. }, _, remaining) in limited {
+    for (row @ QuotaRow { quota, .. }, _, remaining) in limited {
         let remaining = clamp_for_draft(remaining);
-        let reset = quotas.reset_s(quota);
+        let reset = quotas.compute_seconds_until_more(row);
         out.begin_item(&quota.limit_id);
         // A window is at least 1 second, even if the limit resets now.
         out.add(format_args!(";r={remaining};t={reset};a={remaining};w={}", reset.max(1)));

@@ -75,6 +75,8 @@ pub(super) struct QuotaRow {
     pub(super) amount: Option<u64>,
     /// The period of the limit in seconds, at least 1. `None` if it has none.
     pub(super) window_s: Option<u64>,
+    /// For a bucket: its refill, and the ms that this takes.
+    refill: Option<(u64, u64)>,
 }
 
 impl QuotaRow {
@@ -95,7 +97,7 @@ impl QuotaRow {
                 (row.limit, window_s)
             }
         };
-        QuotaRow { quota: row.clone(), amount, window_s }
+        QuotaRow { quota: row.clone(), amount, window_s, refill: bucket.map(|(refill, _)| refill) }
     }
 }
 
@@ -203,6 +205,19 @@ impl RemainingQuota {
         (self.reset_at_ms(row) - self.now_ms).div_ceil(1_000)
     }
 
+    /// As [`RemainingQuota::reset_s`]. But an empty bucket has room for a next unit long before it is full.
+    pub(super) fn compute_seconds_until_more(&self, row: &QuotaRow) -> u64 {
+        let QuotaLine { limit_id, limit, remaining, .. } = &row.quota;
+        let has_refused = self.refused_by.as_ref().is_some_and(|(limit, _)| limit == limit_id);
+        let (Some((amount, per_ms)), Some(burst), Some(0), false) =
+            (row.refill, limit, remaining, has_refused)
+        else {
+            return self.reset_s(&row.quota);
+        };
+        let rest_ms = burst.saturating_sub(1).saturating_mul(per_ms) / amount.max(1);
+        (self.reset_at_ms(&row.quota) - self.now_ms).saturating_sub(rest_ms).div_ceil(1_000).max(1)
+    }
+
     /// When a limit resets: now, if it does not reset by time.
     pub(super) fn reset_at_ms(&self, row: &QuotaLine) -> u64 {
         let refused = self.refused_by.as_ref().filter(|(limit, _)| *limit == row.limit_id);
@@ -256,7 +271,7 @@ mod tests {
             reset_at_ms: total.then_some(1_060_500),
             ..QuotaLine::default()
         };
-        QuotaRow { quota, amount: of, window_s: Some(if total { 61 } else { 1 }) }
+        QuotaRow { quota, amount: of, window_s: Some(if total { 61 } else { 1 }), refill: None }
     }
 
     fn written(remaining_quota: &RemainingQuota) -> HeaderMap {

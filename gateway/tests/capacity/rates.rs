@@ -162,3 +162,16 @@ async fn a_tenant_with_tiny_estimates_gets_no_more_than_its_share() {
     let of_stored = turns[20..80].iter().filter(|tenant| **tenant == "stored").count();
     assert!((18..=42).contains(&of_stored), "{turns:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_bucket_names_the_time_until_its_next_request() {
+    let rate = "  rate: { scope: tenant, unit: requests, bucket: { amount: 2, per: 1h } }\n";
+    let world = World::new(&plan("", rate)).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    gateway.chat("acme", json!({})).await;
+    let last = gateway.chat("acme", json!({})).await;
+    let header = last.headers["ratelimit"].to_str().unwrap();
+    let seconds: u64 =
+        header.strip_prefix("\"rate\";r=0;t=").unwrap().split(';').next().unwrap().parse().unwrap();
+    assert!((1_700..=1_800).contains(&seconds), "{header}");
+}

@@ -2,6 +2,7 @@
 //! ([`v1::Failure`]).
 
 mod cause;
+mod customer;
 mod line;
 mod message;
 mod refusal;

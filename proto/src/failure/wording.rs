@@ -15,7 +15,7 @@ pub(super) const ASK_OPERATOR: &str = "ask an operator to raise the limit";
 pub(super) const RAISE_WITH: &str = "an operator can raise it with";
 
 const UNIT_NAME: &str = "unit_name";
-const ADVICE: &str = "advice";
+pub(super) const ADVICE: &str = "advice";
 
 impl Failure {
     /// Uses the plan's words in the message, and keeps them among the facts of a rejection.

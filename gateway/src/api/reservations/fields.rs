@@ -6,7 +6,7 @@ use std::fmt::{self, Display};
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IntoDeserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::problem::invalid;
+use super::problem::{invalid, invalid_input};
 use crate::answer::ErrorAnswer;
 use crate::limits::RESERVATION_FIELDS_MAX;
 
@@ -62,20 +62,27 @@ impl<'a> Fields<'a> {
 /// Reads a body. An empty body is an object without fields, and a field that is `null` is absent.
 pub(super) fn read<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, ErrorAnswer> {
     let text = if body.is_empty() { b"{}" } else { body };
-    T::deserialize(Field { name: "the body", text }).map_err(|FieldError(detail)| invalid(detail))
+    T::deserialize(Field { name: "the body", text }).map_err(|FieldError { detail, field }| match field {
+        Some("labels" | "model") => invalid_input(detail),
+        _ => invalid(detail),
+    })
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct FieldError(String);
+#[error("{detail}")]
+struct FieldError {
+    detail: String,
+    /// The field of the body whose value is wrong.
+    field: Option<&'static str>,
+}
 
 impl Error for FieldError {
     fn custom<T: Display>(detail: T) -> FieldError {
-        FieldError(detail.to_string())
+        FieldError { detail: detail.to_string(), field: None }
     }
 
     fn missing_field(field: &'static str) -> FieldError {
-        FieldError(format!("{field} is missing"))
+        FieldError::custom(format_args!("{field} is missing"))
     }
 }
 
@@ -89,7 +96,7 @@ macro_rules! as_json {
     ($($method:ident($($input:ident)?))*) => {$(
         fn $method<V: Visitor<'de>>(self, $($input: &'static str,)? visitor: V) -> Result<V::Value, FieldError> {
             let value = serde_json::Deserializer::from_slice(self.text).$method($($input,)? visitor);
-            value.map_err(|error| FieldError(format!("{} has the wrong type: {error}", self.name)))
+            value.map_err(|error| FieldError::custom(format_args!("{} has the wrong type: {error}", self.name)))
         }
     )*};
 }
@@ -119,8 +126,8 @@ impl<'de> Deserializer<'de> for Field<'de> {
         let mut fields = Vec::new();
         for (name, value) in Fields::parse::<FieldError>(self.name, self.text)?.0 {
             let name = known.iter().find(|known| **known == name).ok_or_else(|| match known {
-                [] => FieldError(format!("{name:?} is an unknown field; remove it")),
-                _ => FieldError(format!(
+                [] => FieldError::custom(format_args!("{name:?} is an unknown field; remove it")),
+                _ => FieldError::custom(format_args!(
                     "{name:?} is an unknown field; the allowed fields are {}",
                     known.join(", ")
                 )),
@@ -143,7 +150,8 @@ impl<'de> MapAccess<'de> for UnreadFields<'de> {
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, FieldError> {
         let field @ Field { name, .. } = self.0.next().ok_or_else(|| FieldError::missing_field("a value"))?;
-        seed.deserialize(field).map_err(|FieldError(detail)| FieldError(detail.replacen(FIELD, name, 1)))
+        seed.deserialize(field)
+            .map_err(|error| FieldError { detail: error.detail.replacen(FIELD, name, 1), field: Some(name) })
     }
 }
 

@@ -25,6 +25,12 @@ pub(super) struct ReservationProblem {
     /// What is full, or what the tenant has its share of
     #[schemars(skip_serializing_if = "String::is_empty")]
     ceiling: String,
+    /// `tenant` if the ceiling has room, but the tenant has used its share
+    #[schemars(skip_serializing_if = "String::is_empty")]
+    share: String,
+    /// For a refusal by a limit: a text that a service can show to its customer
+    #[schemars(skip_serializing_if = "String::is_empty")]
+    customer_detail: String,
 }
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
@@ -41,6 +47,8 @@ documents! {
         state?: Option<&'static str> = None,
         floor_ms?: Option<Bare> = None,
         latest_ms?: Option<Bare> = None,
+        /// What is wrong is a value that your own caller may have chosen: that of a label, the model, or too large an amount
+        wrong_input?: bool = false,
     }
 }
 
@@ -57,6 +65,11 @@ impl Cause {
 /// A request that is refused before the ledger is asked.
 pub(super) fn invalid(detail: impl Into<String>) -> ErrorAnswer {
     make_refusal(StatusCode::BAD_REQUEST, "invalid_request", ErrorReason::Invalid, detail)
+}
+
+/// As [`invalid`], for a value that a service may have taken from its own caller.
+pub(super) fn invalid_input(detail: String) -> ErrorAnswer {
+    Cause { wrong_input: true, ..Cause::of(ErrorReason::Invalid) }.add_to(invalid(detail))
 }
 
 /// Nobody has this id, or the reservation is not the caller's. The answer is the same for both.
@@ -97,7 +110,8 @@ pub(super) fn person_frozen() -> ErrorAnswer {
 /// The plan does not let the request use its model.
 pub(super) fn from_model_error(answer: ErrorAnswer) -> ErrorAnswer {
     let is_denied = answer.status() == StatusCode::FORBIDDEN;
-    Cause::of(if is_denied { ErrorReason::Denied } else { ErrorReason::Invalid }).add_to(answer)
+    let reason = if is_denied { ErrorReason::Denied } else { ErrorReason::Invalid };
+    Cause { wrong_input: !is_denied, ..Cause::of(reason) }.add_to(answer)
 }
 
 /// The request was refused or is invalid. Nothing was changed.
@@ -179,6 +193,7 @@ pub(super) fn from_call_error(error: CallError) -> ErrorAnswer {
 /// The answer to a call that the ledger has refused.
 pub(super) fn from_failure(failure: &Failure) -> ErrorAnswer {
     let (status, code) = match failure.reason {
+        ErrorReason::Invalid if failure.has_wrong_input() => return invalid_input(wrong_fields(failure)),
         ErrorReason::Invalid => return invalid(wrong_fields(failure)),
         ErrorReason::NotFound => return reservation_not_found(),
         ErrorReason::Denied if failure.is_run_by_gateway() => (StatusCode::FORBIDDEN, "run_by_gateway"),

@@ -209,7 +209,8 @@ impl Call {
             let mut applicable_limits = policy.list_applicable_limits(request, &failure.facts.quota);
             applicable_limits.find(|counted| counted.limit.id == rejection.limit)?.line.remaining
         });
-        let members = object(json::Refusal::of(&failure, retry_after_ms, remaining));
+        let mut members = object(json::Refusal::of(&failure, retry_after_ms, remaining));
+        members.insert("customer_detail".to_owned(), failure.describe_for_customer().into());
         ErrorAnswer::from_refusal(Refusal::Limit(failure), request, policy)
             .with_longest_wait(retry_after_max_ms)
             .with_members(members)
