@@ -151,6 +151,8 @@ class _Handler(BaseHTTPRequestHandler):
         parts = self.path.partition("?")[0].strip("/").split("/")
         if parts == ["v1", "usage"]:
             step, id = "report", document["id"]
+        elif parts[0] != "v1":
+            step, id = "get", parts[-1]
         else:
             id = parts[2]
             step = parts[3] if len(parts) > 3 else {"PUT": "reserve", "GET": "get"}[self.command]

@@ -105,7 +105,7 @@ def test_requests_may_pass_while_the_limits_cannot_be_checked(gateway: Gateway) 
     ("answer", "status"),
     [
         (None, 429),
-        (refusal(400, "INVALID"), 400),
+        (refusal(400, "INVALID", wrong_input=True), 400),
         (refusal(503, "NO_LEADER", effect="none"), 503),
         ({"lost": True}, 503),
     ],

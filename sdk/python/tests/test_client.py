@@ -163,7 +163,7 @@ def test_a_reservation_is_renewed_while_its_work_lasts(gateway: Gateway, client:
         gateway.answers, gateway.repeats = [{"body": {"state": "SETTLED"}}], True
         assert gateway.got[-1].document["hold_ttl_ms"] in range(290, 311)
     assert gateway.steps[-1] == "settle"
-    until(lambda: client._background._thread is None)
+    until(lambda: client._process.background._thread is None)
 
 
 def test_a_reservation_that_was_renewed_for_hours_is_renewed_in_time(
@@ -190,7 +190,7 @@ def test_one_thread_renews_all_reservations(gateway: Gateway, client: holdfast.C
     for reservation in reservations:
         reservation.__exit__(None, None, None)
     assert not gateway.open()
-    assert not client._background._jobs
+    assert not client._process.background._jobs
 
 
 def test_a_refusal(gateway: Gateway, client: holdfast.Client) -> None:
@@ -284,7 +284,7 @@ def test_a_wrong_clock_does_no_harm(gateway: Gateway, client: holdfast.Client) -
     assert gateway.got[-1].id > second
 
 
-@pytest.mark.parametrize("amount", [1.0, -1, 2**64, True, "600", None])
+@pytest.mark.parametrize("amount", [-0.5, -1, 2**64, True, "600", None])
 def test_what_is_no_amount_is_not_sent(gateway: Gateway, client: holdfast.Client, amount: Any) -> None:
     with pytest.raises(holdfast.Invalid, match=r"amounts\.tokens is"):
         client.reserve("acme", "chat.generate", tokens=amount)
@@ -333,7 +333,7 @@ def test_a_gateway_that_is_not_there_has_done_nothing() -> None:
             with pytest.raises(holdfast.Unavailable) as nobody:
                 client.reserve("acme", "chat.generate")
             assert nobody.value.reason == "UNREACHABLE"
-            assert not client._background._jobs
+            assert not client._process.background._jobs
 
 
 @pytest.mark.parametrize("status", [302, 401, 404])

@@ -147,7 +147,7 @@ def test_details_come_back_from_the_usage_record(cluster: Cluster) -> None:
 
 def test_bad_input_changes_nothing(cluster: Cluster) -> None:
     with holdfast.Client(cluster.url, deadline=DEADLINE_S) as client:
-        for amounts in ({"tokns": 5}, {"tokens": 0}):
+        for amounts in ({"tokns": 5}, {"requests": 0}):
             with pytest.raises(holdfast.Invalid):
                 client.reserve("careless", "chat.generate", **amounts)  # type: ignore[arg-type]
         reservation = client.reserve("careless", "chat.generate", tokens=600)
@@ -173,10 +173,14 @@ def test_corrections_reports_keys_and_clocks(cluster: Cluster) -> None:
         with client.reserve("thorough", "chat.generate", tokens=9, key="order-7") as second:
             assert (second.id, second.state) == (first.id, "STARTED")
             second.settle(tokens=1)
-        client._clock._ahead = 86_400
-        client.reserve("thorough", "chat.generate").release()
+        for wrong_by in (86_400, 30, -7_200):
+            client._clock._ahead = wrong_by
+            client.reserve("thorough", "chat.generate").release()
+            assert abs(client._clock._ahead) < 20
+            client._clock._ahead = wrong_by
+            client.report("thorough", "chat.generate", requests=0, tokens=1)
         client.cancel(client.reserve("thorough", "chat.generate").id)
-    assert cluster.used("thorough") == {"tokens": 106, "requests": 3}
+    assert cluster.used("thorough") == {"tokens": 109, "requests": 3}
 
 
 def test_a_run_stops_at_its_cap_and_goes_on_after_a_raise(cluster: Cluster) -> None:

@@ -136,7 +136,7 @@ def test_a_request_that_nobody_reports_is_settled_and_corrected(monkeypatch: pyt
             await callback.async_pre_call_deployment_hook(data, None)
             while gateway.steps != ["reserve", "settle"]:
                 await asyncio.sleep(0.005)
-            await asyncio.gather(*client._ends)
+            await asyncio.gather(*client._loop.ends)
             late = {"total_tokens": 15, "response_cost": 0.02}
             event = {"litellm_call_id": "1", "standard_logging_object": late}
             await callback.async_log_success_event(event, None, None, None)

@@ -59,9 +59,9 @@ def test_a_wrong_usage_is_refused_in_the_callers_words(gateway: Gateway) -> None
 @pytest.mark.parametrize("tenant", ["", ".", "..", None])
 def test_a_tenant_cannot_change_the_path(gateway: Gateway, tenant: Any) -> None:
     with holdfast.Client(gateway.url) as client:
-        with pytest.raises(holdfast.Invalid, match="the tenant"):
+        with pytest.raises(holdfast.Invalid, match="tenant"):
             client.balance(tenant)
-        with pytest.raises(holdfast.Invalid, match="the tenant"):
+        with pytest.raises(holdfast.Invalid, match="tenant"):
             client.set_tier(tenant, "pro")
     assert not gateway.got
 

@@ -9,8 +9,8 @@ export type Amounts = {
 export type StatedAmounts = Amounts & {
     readonly units?: Amount;
 };
-type NumbersDocument = Record<string, number | string>;
-/** Amounts to hold, as the API reads them. They must be whole. */
+export type NumbersDocument = Record<string, number | string>;
+/** Amounts to hold, as the API reads them. A fraction is rounded up. A hold of 0 tokens is no hold, and the ledger would refuse it. */
 export declare function amountsDocument(field: string, amounts: StatedAmounts): NumbersDocument;
 /** Amounts that were used, as the API reads them. A fraction is rounded up. */
 export declare function usageDocument(used: StatedAmounts): NumbersDocument;
@@ -20,4 +20,3 @@ export declare function numbersDocument(field: string, amounts: object, { rounds
 }): NumbersDocument;
 /** Parses an answer. A large number has its exact text beside it, under `NAME_str`; it becomes a bigint. */
 export declare function parseExact(text: string): unknown;
-export {};

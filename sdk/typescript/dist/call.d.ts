@@ -1,8 +1,6 @@
 import { type Answer, type Http, type Request } from "./http.js";
 import { type Wait } from "./wait.js";
 export interface Call extends Request {
-    /** A `reserve` that is refused gives up its id first if an earlier attempt has no answer. A `read` has no effect. */
-    kind: "reserve" | "change" | "read";
     /** The body without `details`, if it has some. A gateway of an earlier release gets this one. */
     plainBody?: string | undefined;
 }
@@ -10,7 +8,8 @@ export declare function hasEnded(state: unknown): boolean;
 /** How long a call may take. */
 export declare class Deadline {
     #private;
-    readonly attemptMs: number;
+    attemptMs: number;
+    allowsRetries: () => boolean;
     constructor(ms: number);
     /** Gives the next ask of a wait the whole time. */
     restart(): void;

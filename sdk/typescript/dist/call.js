@@ -15,6 +15,7 @@ const FINAL = {
     reserve: ["CONFLICT", "WRONG_STATE", "ID_TOO_OLD"],
     change: ["CONFLICT", "WRONG_STATE", "ID_TOO_OLD", "NOT_FOUND", "INVALID"],
     read: [],
+    probe: [],
 };
 /** How a gateway of an earlier release begins its refusal of details. */
 const NO_DETAILS = '"details" is an unknown field';
@@ -24,6 +25,7 @@ export function hasEnded(state) {
 /** How long a call may take. */
 export class Deadline {
     attemptMs;
+    allowsRetries = () => true;
     #ms;
     #endsAt = 0;
     constructor(ms) {
@@ -88,7 +90,7 @@ export async function submit(http, call, deadline, wait) {
         const pauseMs = Math.max(pause(failures), waitMs);
         // An attempt that is cut off by the deadline would make a certain outcome unknown.
         const neededMs = unanswered ? 0 : deadline.attemptMs;
-        if (pauseMs + neededMs >= deadline.leftMs)
+        if (pauseMs + neededMs >= deadline.leftMs || (reply.kind !== "refused" && !deadline.allowsRetries()))
             throw failure;
         await sleep(pauseMs, wait?.signal);
         if (wait?.signal?.aborted)

@@ -2,7 +2,7 @@ import { type StatedAmounts } from "./amounts.js";
 import { type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation } from "./reservation.js";
-import { type Balance, type TierChange } from "./tenants.js";
+import { type Balance, type Name, type TierChange } from "./tenants.js";
 import { type Details, type UsageQuery, type UsageReport, type UsageRows } from "./usage.js";
 export interface ClientOptions {
     /** From `holdfast key create`. The variable HOLDFAST_API_KEY unless set. */
@@ -13,12 +13,12 @@ export interface ClientOptions {
     deadlineMs?: number;
     /** Used instead of the global `fetch`. */
     fetch?: typeof fetch;
-    /** Gets problems that no call can report, such as a reservation that could not be ended. `console.warn` unless set. */
+    /** Gets problems that no call can report, such as a reservation that could not be ended, or an outage. `console.warn` unless set. */
     warn?: (message: string, error: unknown) => void;
 }
 /** What a request is about. The limits of the plan depend on it. */
 export interface Subject {
-    user?: string | undefined;
+    user?: Name | undefined;
     model?: string | undefined;
     region?: string | undefined;
     /** Labels that the plan declares, such as `{ run: "r1" }`. */
@@ -65,16 +65,16 @@ export declare class Client {
      *
      * `tenant` may be null if the key belongs to a tenant.
      */
-    reserve<T>(tenant: string | null, route: string, amounts: StatedAmounts, work: Work<T>): Promise<T>;
-    reserve<T>(tenant: string | null, route: string, amounts: StatedAmounts, options: ReserveOptions, work: Work<T>): Promise<T>;
+    reserve<T>(tenant: Name | null, route: string, amounts: StatedAmounts, work: Work<T>): Promise<T>;
+    reserve<T>(tenant: Name | null, route: string, amounts: StatedAmounts, options: ReserveOptions, work: Work<T>): Promise<T>;
     /** Without `work`, the caller ends the reservation: with `await using`, or with `finally { await reservation.end() }`. */
-    reserve(tenant: string | null, route: string, amounts: StatedAmounts, options?: ReserveOptions): Promise<Reservation>;
+    reserve(tenant: Name | null, route: string, amounts: StatedAmounts, options?: ReserveOptions): Promise<Reservation>;
     /** The reservation with this id, for example to settle the work of another process. The client does not renew it. */
     get(id: string): Promise<Reservation>;
     /** Ends a reservation whose work did not run, whether it was started or not. */
     cancel(id: string): Promise<Receipt>;
     /** Reports what was used already. It counts whatever the limits say, and once for each `id` (a ULID). */
-    report(tenant: string | null, route: string, used: StatedAmounts, options?: Subject & {
+    report(tenant: Name | null, route: string, used: StatedAmounts, options?: Subject & {
         id?: string;
         details?: Details;
     }): Promise<Receipt>;
@@ -83,9 +83,9 @@ export declare class Client {
     /** Sums of the usage record, by columns and labels. */
     usageReport(by?: readonly string[], query?: UsageQuery): Promise<UsageReport>;
     /** The tenant's tier, and what it has used and has left. */
-    balance(tenant: string): Promise<Balance>;
+    balance(tenant: Name): Promise<Balance>;
     /** Moves the tenant to a tier of the plan, or with null to the default tier. It needs an operator's key, and is safe to repeat. */
-    setTier(tenant: string, tier: string | null): Promise<TierChange>;
+    setTier(tenant: Name, tier: string | null): Promise<TierChange>;
     /** Waits for reservations that the client still ends in the background. Call this before the program ends. */
     close(): Promise<void>;
 }

@@ -1,24 +1,27 @@
 import { sleep, untilEndOrAbort } from "./abort.js";
 import { amountsDocument, usageDocument } from "./amounts.js";
-import { Background } from "./background.js";
+import { Background, unref } from "./background.js";
+import { Breaker, PROBE, PROBE_PAUSE_MS } from "./breaker.js";
 import { Deadline, hasEnded, submit } from "./call.js";
-import { HoldfastError, Invalid, Unknown } from "./errors.js";
+import { Clock } from "./clock.js";
+import { HoldfastError, Invalid, isUndecided, Unavailable, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
+import { attempt } from "./http.js";
 import { labelsDocument } from "./labels.js";
 import { Reservation, startOf } from "./reservation.js";
-import { decodeBalance, encodeTenant } from "./tenants.js";
-import { isUlid, ulid } from "./ulid.js";
+import { decodeBalance, encodeName, encodeTenant } from "./tenants.js";
+import { isUlid } from "./ulid.js";
 import { detailsDocument, queryOf } from "./usage.js";
 import { checkedWaitMs, OUTAGE_PAUSE_MS, Wait } from "./wait.js";
-/** Refusals of an id that the client has made. Nothing is held under it, so the client makes another one. */
-const NEW_ID_HELPS = ["ID_IN_FUTURE", "ID_TOO_OLD", "WRONG_STATE"];
 const NEW_ID_TRIES = 3;
 /** Reserves, starts and settles capacity at a gateway. */
 export class Client {
     #http;
     #deadlineMs;
-    /** How far the ledger's clock is ahead of this machine's. */
-    #aheadMs = 0;
+    #isProbing = false;
+    #hasWarnedOfUnheld = false;
+    /** @internal */
+    clock = new Clock();
     /** @internal */
     background;
     /** @internal */
@@ -36,12 +39,14 @@ export class Client {
         const send = options.fetch ?? globalThis.fetch;
         const given = url ?? (variable("HOLDFAST_URL") || "http://127.0.0.1:8080");
         const [first = "", ...others] = (Array.isArray(given) ? given : String(given).split(",")).map((one) => one.trim()).filter(Boolean);
-        this.#http = { gateways: new Gateways(baseOf(first), ...others.map(baseOf)), headers, fetch: (...request) => send(...request) };
+        const gateways = new Gateways(baseOf(first), ...others.map(baseOf));
         this.#deadlineMs = options.deadlineMs ?? 15_000;
         if (!(this.#deadlineMs > 0 && this.#deadlineMs < 2 ** 31)) {
             throw new Invalid(`deadlineMs is ${this.#deadlineMs}; it must be above 0 and below 2^31`);
         }
-        this.warn = options.warn ?? ((message, error) => console.warn(`holdfast: ${message}`, error));
+        this.warn = options.warn ?? ((message, error) => console.warn(`holdfast: ${message}`, error ?? ""));
+        const breaker = new Breaker(gateways.count, this.#deadlineMs, this.warn);
+        this.#http = { gateways, breaker, headers, fetch: (...request) => send(...request) };
         this.background = new Background(this.warn);
     }
     async reserve(tenant, route, amounts, optionsOrWork = {}, work) {
@@ -59,7 +64,7 @@ export class Client {
     }
     /** The reservation with this id, for example to settle the work of another process. The client does not renew it. */
     async get(id) {
-        const call = { kind: "read", id, method: "GET", path: `/v1/reservations/${checked(id)}` };
+        const call = { kind: "read", id: checked(id), method: "GET", path: `/v1/reservations/${checked(id)}` };
         return new Reservation(this, await this.#submit(call));
     }
     /** Ends a reservation whose work did not run, whether it was started or not. */
@@ -76,9 +81,36 @@ export class Client {
     }
     /** Reports what was used already. It counts whatever the limits say, and once for each `id` (a ULID). */
     async report(tenant, route, used, options = {}) {
-        const id = checked(options.id ?? this.#newId());
-        const document = { id, route, used: usageDocument(used), ...subjectOf(tenant, options) };
-        return this.#post(id, "/v1/usage", { ...document, details: detailsDocument(options.details) });
+        const document = { ...subjectOf(tenant, route, options), used: usageDocument(used), details: detailsDocument(options.details) };
+        return this.#report(document, options.id);
+    }
+    /** Books the usage of units that a reservation has not held. Without an outcome, the client goes on in the background. @internal */
+    async reportUnheld(reservation, subject, used, details) {
+        if (!this.#hasWarnedOfUnheld) {
+            this.#hasWarnedOfUnheld = true;
+            const units = Object.keys(used).join(" and ");
+            this.warn(`usage of ${units} is booked without a hold; limits on a unit refuse only requests that hold it`, undefined);
+        }
+        const document = { ...subject, used: { ...used, requests: 0 }, details };
+        let keptId;
+        const report = async () => {
+            try {
+                return await this.#report(document, keptId);
+            }
+            catch (error) {
+                if (error instanceof Unknown)
+                    keptId = error.id;
+                if (isUndecided(error) || document.details === undefined)
+                    throw error;
+                this.warn(`the reservation ${reservation.id} is booked without its details`, error);
+                document.details = undefined;
+                return report();
+            }
+        };
+        if (reservation.receipt.journaled)
+            this.background.endLater(reservation.id, report);
+        else
+            await this.background.end(reservation.id, report);
     }
     /** A page of the usage record. A key of a tenant or a user reads only its own rows. */
     async usageRows(query = {}) {
@@ -90,7 +122,8 @@ export class Client {
     }
     /** The tenant's tier, and what it has used and has left. */
     async balance(tenant) {
-        return decodeBalance(await this.#read(`/api/quota/${encodeTenant(tenant)}`, "limits"));
+        const path = `/api/quota/${encodeTenant(tenant)}`;
+        return decodeBalance(await this.#read(path, "limits", { tenant: encodeName("tenant", tenant) }));
     }
     /** Moves the tenant to a tier of the plan, or with null to the default tier. It needs an operator's key, and is safe to repeat. */
     async setTier(tenant, tier) {
@@ -99,15 +132,39 @@ export class Client {
     }
     /** Waits for reservations that the client still ends in the background. Call this before the program ends. */
     async close() {
+        this.#isProbing = false;
         await this.background.close();
     }
     /** @internal */
     async change(id, step, document) {
-        return this.#post(id, `/v1/reservations/${checked(id)}/${step}`, document);
+        return this.#post(checked(id), `/v1/reservations/${checked(id)}/${step}`, document);
     }
-    /** The ledger's time, as far as this client knows it. @internal */
-    ledgerMs() {
-        return Date.now() + this.#aheadMs;
+    /** Whether the circuit breaker has logged an outage that still lasts. @internal */
+    get isInOutage() {
+        return this.#http.breaker.isOpen;
+    }
+    async #report(document, chosenId) {
+        for (let tries = 1;; tries++) {
+            const id = checked(chosenId ?? this.clock.newId());
+            try {
+                return await this.#post(id, "/v1/usage", { id, ...document });
+            }
+            catch (error) {
+                const hasWrongTime = this.clock.learnFromRefusal(error) && error instanceof Invalid;
+                if (!hasWrongTime || chosenId !== undefined || tries === NEW_ID_TRIES)
+                    throw error;
+            }
+        }
+    }
+    /** Asks until a gateway no longer hangs. */
+    async #probe() {
+        const { breaker } = this.#http;
+        this.#isProbing = true;
+        while (this.#isProbing && !breaker.allowsAttempts) {
+            await attempt(this.#http, PROBE, breaker.patienceMs);
+            await new Promise((resume) => unref(setTimeout(resume, PROBE_PAUSE_MS)));
+        }
+        this.#isProbing = false;
     }
     async #reserve(tenant, route, amounts, options) {
         const { start = true, minimum, key, signal } = options;
@@ -115,16 +172,16 @@ export class Client {
             throw new Invalid("waitMs cannot be used with id, since each ask needs a new id; use key instead", { reason: "INVALID" });
         }
         signal?.throwIfAborted();
+        const subject = subjectOf(tenant, route, options);
         const body = JSON.stringify({
-            route,
+            ...subject,
             amounts: amountsDocument("amounts", amounts),
-            ...subjectOf(tenant, options),
             minimum: minimum && amountsDocument("minimum", minimum),
             hold_ttl_ms: options.holdTtlMs,
             key,
             start: start ? startOf(options) : undefined,
         });
-        const decision = this.#askUntilDecided(body, options, new Wait(checkedWaitMs(options.waitMs), signal));
+        const decision = this.#askUntilDecided(subject, body, options, new Wait(checkedWaitMs(options.waitMs), signal));
         await untilEndOrAbort(decision, signal);
         if (!signal?.aborted)
             return decision;
@@ -140,14 +197,20 @@ export class Client {
         if (options.id === undefined)
             this.background.endLater(id, () => this.cancel(id));
     }
-    async #askUntilDecided(body, options, wait) {
+    async #askUntilDecided(subject, body, options, wait) {
+        const { breaker } = this.#http;
         for (;;) {
             try {
-                return await this.#ask(body, options, wait);
+                if (!breaker.allowsAttempts && wait.place === undefined) {
+                    throw new Unavailable("the gateway does not answer", { id: options.id, reason: "UNREACHABLE", retryAfterMs: 1_000 });
+                }
+                return await this.#ask(subject, body, options, wait);
             }
             catch (error) {
                 if (!(error instanceof HoldfastError))
                     throw error;
+                if (!breaker.allowsAttempts && !this.#isProbing)
+                    void this.#probe();
                 error.hasWaited = wait.place !== undefined;
                 if (!wait.continuesAfter(error))
                     throw error;
@@ -156,14 +219,24 @@ export class Client {
             }
         }
     }
-    async #ask(body, options, wait) {
-        const { start = true, quota } = options;
+    async #ask(subject, body, options, wait) {
+        const { start = true, quota, key, isUrgent } = options;
+        const { breaker } = this.#http;
         const deadline = new Deadline(this.#deadlineMs);
+        if (isUrgent)
+            deadline.attemptMs = breaker.patienceMs;
+        if (isUrgent || !breaker.allowsRetries)
+            deadline.allowsRetries = () => breaker.allowsRetries;
+        // With a key, the receipt of an earlier request is an answer too.
+        const ofKey = key === undefined ? undefined : { idempotency_key: key, tenant: subject.tenant };
         for (let tries = 1;; tries++) {
-            const id = checked(options.id ?? this.#newId());
+            const id = checked(options.id ?? this.clock.newId());
             const path = `/v1/reservations/${id}${quota ? "?quota=true" : ""}`;
             try {
-                let receipt = await this.#submit({ kind: "reserve", id, method: "PUT", path, body }, deadline, wait);
+                const sentMs = Date.now();
+                let receipt = await this.#submit({ kind: "reserve", id, method: "PUT", path, body, subject: ofKey }, deadline, wait);
+                if (receipt.id === id && options.id === undefined)
+                    this.clock.learnFromDecision(receipt.reserved_at_ms, sentMs);
                 if (hasEnded(receipt.state)) {
                     const facts = { id: receipt.id, reason: "WRONG_STATE", problem: receipt };
                     throw new Invalid(`the reservation ${receipt.id} has ended: ${receipt.state}`, facts);
@@ -174,22 +247,23 @@ export class Client {
                     receipt = await this.change(receipt.id, "start", startOf({ ...options, operation: options.operation ?? id }));
                     isRepeated = false;
                 }
-                const reservation = new Reservation(this, receipt, isRepeated);
+                const reservation = new Reservation(this, receipt, isRepeated, subject);
                 if (!isRepeated)
                     reservation.keep();
                 return reservation;
             }
             catch (error) {
+                const hasWrongTime = this.clock.learnFromRefusal(error);
                 if (options.id !== undefined)
                     throw error;
                 if (error instanceof Unknown) {
                     const { id: lost = id } = error;
                     this.background.endLater(lost, () => (lost === id ? this.cancel(id) : this.#endOperation(lost, id)));
                 }
-                const mayHelp = error instanceof Invalid && error.id === id && NEW_ID_HELPS.includes(error.reason ?? "");
+                // Nothing is held under such an id, so the client makes another one.
+                const mayHelp = error instanceof Invalid && error.id === id && (hasWrongTime || error.reason === "WRONG_STATE");
                 if (!mayHelp || tries === NEW_ID_TRIES)
                     throw error;
-                this.#learnTime(error);
             }
         }
     }
@@ -204,28 +278,19 @@ export class Client {
         const plainBody = document.details && JSON.stringify({ ...document, details: undefined });
         return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document), plainBody });
     }
-    async #read(path, answerHas) {
-        return this.#submit({ kind: "read", id: "", method: "GET", path, answerHas });
+    async #read(path, answerHas, subject) {
+        return this.#submit({ kind: "read", id: "", method: "GET", path, answerHas, subject });
     }
     async #submit(call, deadline = new Deadline(this.#deadlineMs), wait) {
         const answer = await submit(this.#http, call, deadline, wait);
         return answer.document;
     }
-    #newId() {
-        return ulid(this.ledgerMs());
-    }
-    /** The ledger refuses ids that are too old or too new. Then this machine's clock is wrong. */
-    #learnTime(error) {
-        const atMs = Date.parse(error.headers.get("date") ?? "");
-        if (error.reason?.startsWith("ID_") && !Number.isNaN(atMs))
-            this.#aheadMs = atMs - Date.now();
-    }
 }
-/** What a request is about, with the names of the API. */
-function subjectOf(tenant, { user, model, region, labels, optionalLabels }) {
+function subjectOf(tenant, route, { user, model, region, labels, optionalLabels }) {
     return {
-        tenant: tenant ?? undefined,
-        user,
+        route,
+        tenant: encodeName("tenant", tenant),
+        user: encodeName("user", user),
         model,
         region,
         labels: labelsDocument("labels", labels),

@@ -65,3 +65,7 @@ export declare class Unknown extends HoldfastError {
  * Whether the end of a reservation must be tried again. The gateway's refusals have a reason, those of a proxy on the way have none.
  */
 export declare function isUndecided(error: unknown): error is HoldfastError;
+/** Whether `open` lets the request pass. One that has waited is over a limit, and a flood must not buy free requests. */
+export declare function mayFailOpen(error: unknown): boolean;
+/** Whether a service's caller should learn of it. Any other error is the service's own mistake. */
+export declare function isForCaller(error: unknown): error is HoldfastError;

@@ -1,23 +1,18 @@
 import type { StatedAmounts } from "./amounts.js";
 import type { Client } from "./client.js";
+import { type HoldfastError } from "./errors.js";
+import { type ServerResponse } from "./hang-ups.js";
 import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
-/** What the middleware needs of a response of Express or of Node.js. */
-export interface ServerResponse {
-    statusCode: number;
-    readonly headersSent: boolean;
-    readonly writableEnded?: boolean;
-    setHeader(name: string, value: string): unknown;
-    end(body: string): unknown;
-    once(event: "close", listener: () => void): unknown;
-}
+import type { Name } from "./tenants.js";
+export type { ServerResponse };
 type Maybe<T> = T | Promise<T>;
 export interface BudgetOptions<Req, Res> {
     /** Who pays. Null if the client's key belongs to a tenant. */
-    tenant: (req: Req) => Maybe<string | null>;
+    tenant: (req: Req) => Maybe<Name | null>;
     /** The plan's route, for example `chat.generate`. */
     route: (req: Req) => Maybe<string>;
-    user?: (req: Req) => Maybe<string | undefined>;
+    user?: (req: Req) => Maybe<Name | undefined>;
     /** Labels that the plan declares. One without a value is left out. */
     labels?: (req: Req) => Maybe<Labels | undefined>;
     /** What to reserve. One request unless set. */
@@ -42,6 +37,8 @@ export interface BudgetOptions<Req, Res> {
     open?: boolean;
     /** How long a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it. */
     waitMs?: number | undefined;
+    /** Returns your own response to a refused request, or undefined for the usual one. It gets `Retry-After` and the quota headers. */
+    refusal?: (error: HoldfastError, req: Req) => Maybe<Response | undefined>;
 }
 /** The reservation of a request, for handlers that settle it by themselves. Undefined if the request passed uncounted. */
 export declare function reservationOf(req: object): Reservation | undefined;
@@ -50,4 +47,3 @@ export declare function reservationOf(req: object): Reservation | undefined;
  * headers. If a limit refuses, the caller gets 429 with the headers of the gateway.
  */
 export declare function budget<Req extends object, Res extends ServerResponse>(client: Client, options: BudgetOptions<Req, Res>): (req: Req, res: Res, next: (error?: unknown) => void) => Promise<void>;
-export {};

@@ -1,5 +1,6 @@
 import { TIMER_MAX_MS, unref } from "./background.js";
-import { Invalid, Rejected, Unavailable, Unknown } from "./errors.js";
+import { Invalid, isForCaller, mayFailOpen, Rejected } from "./errors.js";
+import { waitForBody, waitForEnd, waitForPipe } from "./hang-ups.js";
 import { checkedWaitMs } from "./wait.js";
 /** Headers of the gateway that the caller gets. */
 const PASSED_ON = /^(retry-after|ratelimit|ratelimit-policy|x-should-retry|x-(quota|ratelimit|holdfast)-.*)$/;
@@ -20,7 +21,10 @@ export function budget(client, options) {
     // Other programs may rely on a hang-up to free the slot.
     const followsHandler = options.free !== undefined || options.handlerWaitMs !== undefined;
     return async (req, res, next) => {
-        const abort = waitMs > 0 ? new AbortController() : undefined;
+        // The caller may have left during an earlier middleware. Its request then runs, as it would without this one, but does not wait.
+        const hadLeft = res.destroyed === true;
+        const abort = waitMs > 0 && !hadLeft ? new AbortController() : undefined;
+        const piped = waitForPipe(res);
         let reservation;
         let isClosed = false;
         const finish = async (held) => {
@@ -30,22 +34,24 @@ export function budget(client, options) {
                 await reportUsage(client, held, options, req, res, status, (used) => held.settle(used));
                 await held.end();
             };
-            if (!followsHandler || res.writableEnded || held.isEnding)
+            if (!(followsHandler || hadLeft) || res.writableEnded || held.isEnding)
                 return settle();
             const ended = waitForEnd(res);
             // A broken stream is not waited for: `pipe` never ends it.
-            if (status === undefined && (await endsWithin(handlerWaitMs, ended)))
+            if (status === undefined && (await endsWithin(handlerWaitMs, ended, Promise.race([piped, waitForBody(res)]))))
                 return settle();
             await reportUsage(client, held, options, req, res, status, (used) => held.settleProvisionally(used));
             await held.settleProvisionally();
             void ended.then(() => client.background.run(settle()));
         };
-        res.once("close", () => {
-            isClosed = true;
-            abort?.abort();
-            if (reservation)
-                client.background.run(finish(reservation));
-        });
+        if (!hadLeft) {
+            res.once("close", () => {
+                isClosed = true;
+                abort?.abort();
+                if (reservation)
+                    client.background.run(finish(reservation));
+            });
+        }
         try {
             const [tenant, route, user, labels, amounts] = await Promise.all([
                 options.tenant(req),
@@ -54,22 +60,23 @@ export function budget(client, options) {
                 options.labels?.(req),
                 options.amounts?.(req),
             ]);
-            reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, waitMs, signal: abort?.signal });
+            const wait = abort && { waitMs, signal: abort.signal };
+            reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, isUrgent: true, ...wait });
         }
         catch (error) {
             if (abort?.signal.aborted && error === abort.signal.reason)
                 return;
-            const isOutOfReach = error instanceof Unavailable || error instanceof Unknown;
-            // Names and amounts come from the caller. The gateway answers an invalid one with 400, unless the client finds it first.
-            const isWrong = error instanceof Invalid && (error.httpStatus ?? (error.reason === "INVALID" && 400)) === 400;
-            const isRefused = error instanceof Rejected || isWrong;
-            // A caller reaches this ceiling by sending ever new labels, and must not go uncounted for it.
-            if (isOutOfReach && options.open && !error.hasWaited && error.problem["ceiling"] !== "label_values")
+            if (options.open && mayFailOpen(error)) {
+                if (!client.isInOutage)
+                    client.warn("a request passes without a reservation", error);
                 next();
-            else if (isOutOfReach || isRefused)
-                refuse(res, error);
-            else
+            }
+            else if (isForCaller(error)) {
+                await refuse(req, res, error, options).catch(next);
+            }
+            else {
                 next(error);
+            }
             return;
         }
         if (isClosed) {
@@ -83,26 +90,21 @@ export function budget(client, options) {
         if (!res.headersSent)
             for (const [name, value] of Object.entries(headers))
                 res.setHeader(name, value);
+        if (hadLeft)
+            client.background.run(finish(reservation));
         next();
     };
 }
-function endsWithin(ms, ended) {
+/** Whether the handler ends the response in time. False also if it begins a body, and does not end it at once. */
+function endsWithin(ms, ended, begun) {
     return new Promise((resume) => {
         const timer = unref(setTimeout(() => resume(false), Math.min(ms, TIMER_MAX_MS)));
-        void ended.then(() => {
+        const stop = (hasEnded) => {
             clearTimeout(timer);
-            resume(true);
-        });
-    });
-}
-/** A closed response emits no event when the handler ends it. */
-function waitForEnd(res) {
-    return new Promise((resume) => {
-        const end = res.end.bind(res);
-        res.end = (...values) => {
-            resume();
-            return end(...values);
+            resume(hasEnded);
         };
+        void ended.then(() => stop(true));
+        void begun.then(() => setTimeout(stop, 0, false));
     });
 }
 /** Books the stated usage, or else one request for a free status. `status` is undefined if none was sent. */
@@ -125,24 +127,31 @@ async function reportUsage(client, reservation, options, req, res, status, book)
 function isBlank(used) {
     return typeof used === "object" && Object.values(used).every((amount) => amount === undefined);
 }
-function refuse(res, error) {
+async function refuse(req, res, error, options) {
+    const response = (await options.refusal?.(error, req)) ?? makeUsualRefusal(error);
+    const body = await response.text();
+    if (res.headersSent)
+        return;
+    res.statusCode = response.status;
+    for (const [name, value] of [...listToldHeaders(error), ...response.headers])
+        res.setHeader(name, value);
+    res.end(body);
+}
+function listToldHeaders(error) {
+    if (error instanceof Rejected || error instanceof Invalid)
+        return [...error.headers].filter(([name]) => PASSED_ON.test(name));
+    return [["retry-after", String(Math.ceil((error.retryAfterMs ?? 1_000) / 1_000))]];
+}
+function makeUsualRefusal(error) {
     if (error instanceof Rejected || error instanceof Invalid) {
-        const headers = [...error.headers].filter(([name]) => PASSED_ON.test(name));
-        if (error.httpStatus !== undefined)
-            return answer(res, error.httpStatus, headers, error.problem);
-        return answer(res, 400, [], { status: 400, title: "Bad Request", code: "invalid_request", detail: error.message });
+        const { customer_detail, ...problem } = error.problem;
+        return makeProblem(error.httpStatus ?? 400, { ...problem, detail: customer_detail ?? error.message });
     }
     // The error names addresses of the platform.
     const detail = "the rate limiter cannot be reached, so the request was not served; try again later";
-    const problem = { status: 503, title: "Service Unavailable", code: "limiter_unavailable", detail };
-    return answer(res, 503, [["retry-after", String(Math.ceil((error.retryAfterMs ?? 1_000) / 1_000))]], problem);
+    return makeProblem(503, { status: 503, title: "Service Unavailable", code: "limiter_unavailable", detail });
 }
-function answer(res, status, headers, problem) {
-    if (res.headersSent)
-        return;
-    res.statusCode = status;
-    for (const [name, value] of headers)
-        res.setHeader(name, value);
-    res.setHeader("content-type", "application/problem+json");
-    res.end(JSON.stringify(problem, (_name, value) => (typeof value === "bigint" ? value.toString() : value)));
+function makeProblem(status, problem) {
+    const body = JSON.stringify(problem, (_name, value) => (typeof value === "bigint" ? value.toString() : value));
+    return new Response(body, { status, headers: { "content-type": "application/problem+json" } });
 }

@@ -3,6 +3,7 @@ import type { Reply } from "./http.js";
 export declare class Gateways {
     #private;
     constructor(first: string, ...others: string[]);
+    get count(): number;
     /** The address for an attempt with this id. */
     choose(id: string): string;
     /** Learns from the reply to an attempt, and returns what the call should make of it. */

@@ -10,6 +10,9 @@ export class Gateways {
         this.#urls = [...new Set([first, ...others])];
         this.#current = first;
     }
+    get count() {
+        return this.#urls.length;
+    }
     /** The address for an attempt with this id. */
     choose(id) {
         const home = this.#homes.get(id);

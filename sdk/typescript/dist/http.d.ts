@@ -1,11 +1,15 @@
+import type { Breaker } from "./breaker.js";
 import type { Gateways } from "./gateways.js";
 /** Where and how requests are sent. */
 export interface Http {
     gateways: Gateways;
+    breaker: Breaker;
     headers: Headers;
     fetch: typeof fetch;
 }
 export interface Request {
+    /** A `reserve` that is refused gives up its id first if an earlier attempt has no answer. A `read` or `probe` has no effect. */
+    kind: "reserve" | "change" | "read" | "probe";
     /** The id of the reservation or the report. */
     id: string;
     method: "GET" | "PUT" | "POST";
@@ -14,6 +18,8 @@ export interface Request {
     body?: string;
     /** A member by which the gateway's answer differs from the page of a proxy: a list or boolean of this name, or else the text `id`. */
     answerHas?: string;
+    /** Members by which an answer belongs to this request, if it does not have its `id`. */
+    subject?: Record<string, string | undefined> | undefined;
 }
 /** An answer of the gateway. */
 export interface Answer {

@@ -2,7 +2,21 @@ import { parseExact } from "./amounts.js";
 /** Sends a request once. */
 export async function attempt(http, request, timeoutMs) {
     const url = http.gateways.choose(request.id);
-    return http.gateways.note(request.id, url, await send(http, url, request, timeoutMs));
+    const sentAt = performance.now();
+    const reply = await send(http, url, request, timeoutMs);
+    http.breaker.note(request, url, reply, sentAt);
+    return http.gateways.note(request.id, url, reply);
+}
+/** False for the page of a proxy, and for the answer to another request. */
+function isAnswerTo({ id, answerHas, subject }, document) {
+    const member = document[answerHas ?? "id"];
+    if (answerHas ? !Array.isArray(member) && typeof member !== "boolean" : typeof member !== "string")
+        return false;
+    if (id !== "" && member === id)
+        return true;
+    if (id !== "" && !subject)
+        return false;
+    return Object.entries(subject ?? {}).every(([name, value]) => value === undefined || !(name in document) || document[name] === value);
 }
 async function send(http, url, request, timeoutMs) {
     let status, headers, text;
@@ -25,10 +39,9 @@ async function send(http, url, request, timeoutMs) {
     }
     const answer = { status, document: objectOf(text), headers };
     if (status >= 200 && status < 300) {
-        const { answerHas } = request;
-        const member = answer.document[answerHas ?? "id"];
-        const isReceipt = answerHas ? Array.isArray(member) || typeof member === "boolean" : typeof member === "string";
-        return isReceipt ? { kind: "done", answer } : { kind: "lost", answer, why: `the answer of ${url} is not a receipt` };
+        if (isAnswerTo(request, answer.document))
+            return { kind: "done", answer };
+        return { kind: "lost", answer, why: `the answer of ${url} is not a receipt for this request` };
     }
     // The gateway has stored the settlement, and sends it when the ledger is back.
     if (answer.document["journaled"] === true) {

@@ -45,6 +45,6 @@ export declare class Reservation {
     end(): Promise<void>;
 }
 /** What a start says. */
-export declare function startOf({ operation, usageDeadlineMs }: StartOptions): object;
+export declare function startOf({ operation, usageDeadlineMs }: StartOptions): Record<string, unknown>;
 export interface Reservation extends AsyncDisposable {
 }

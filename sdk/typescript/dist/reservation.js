@@ -13,6 +13,10 @@ export class Reservation {
     /** Whether an earlier request with the same idempotency key made the reservation. Then the client does not end it by itself. */
     isRepeated;
     #client;
+    /** What a report needs. Undefined if another client has reserved. */
+    #subject;
+    /** The usage of units that are not held, as far as it was reported. */
+    #reported = {};
     #receipt;
     /** The last end that the program has asked for, unless the ledger refused it. */
     #ending;
@@ -25,7 +29,8 @@ export class Reservation {
     #ttlMs = 0;
     #timer;
     /** @internal */
-    constructor(client, receipt, isRepeated = false) {
+    constructor(client, receipt, isRepeated = false, subject) {
+        this.#subject = subject;
         this.#client = client;
         this.#receipt = receipt;
         this.isRepeated = isRepeated;
@@ -55,7 +60,7 @@ export class Reservation {
     /** How much of the plan's own unit was booked. Null until the reservation is settled. */
     get usedUnits() {
         const { actual } = this.#receipt;
-        return actual ? (actual.tokens ?? 0) : null;
+        return actual ? (actual.tokens ?? Number(this.#reported["tokens"] ?? 0)) : null;
     }
     /** Whether the program has ended the reservation, or tries to. @internal */
     get isEnding() {
@@ -137,7 +142,7 @@ export class Reservation {
     keep() {
         const { expires_at_ms, started_at_ms, reserved_at_ms } = this.#receipt;
         // The reservation may be older than this client, and the client's clock is only about right.
-        const leftMs = Math.max(expires_at_ms - this.#client.ledgerMs(), RENEW_AGAIN_MS);
+        const leftMs = Math.max(expires_at_ms - this.#client.clock.nowMs(), RENEW_AGAIN_MS);
         this.#ttlMs = Math.ceil(Math.min(expires_at_ms - (started_at_ms ?? reserved_at_ms), leftMs));
         if (this.#ttlMs > 0)
             this.#renewIn(this.#ttlMs / 3);
@@ -171,7 +176,31 @@ export class Reservation {
         this.#isLeft = true;
         return receipt;
     }
+    /** The ledger refuses the usage of a unit that is not held. So that follows as a report. */
     async #change(step, document) {
+        const used = { ...document.used };
+        const unheld = ["tokens", "micros"].filter((unit) => used[unit] && this.#receipt.reserved[unit] === undefined);
+        if (!this.#subject || unheld.length === 0)
+            return this.#send(step, document);
+        for (const unit of unheld)
+            delete used[unit];
+        // The details describe the tokens.
+        const ofTokens = unheld.includes("tokens") ? document.details : undefined;
+        const receipt = await this.#send(step, { ...document, used, details: ofTokens ? undefined : document.details });
+        const more = {};
+        for (const unit of unheld) {
+            const total = BigInt(document.used?.[unit] ?? 0);
+            const before = this.#reported[unit] ?? 0n;
+            if (total <= before)
+                continue;
+            more[unit] = total - before;
+            this.#reported[unit] = total;
+        }
+        if (Object.keys(more).length > 0)
+            await this.#client.reportUnheld(this, this.#subject, usageDocument(more), ofTokens);
+        return receipt;
+    }
+    async #send(step, document) {
         const receipt = await this.#client.change(this.id, step, document);
         // The answer to a renewal may come after a later one.
         if (!(receipt.revision < this.#receipt.revision))

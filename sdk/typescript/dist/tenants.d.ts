@@ -41,6 +41,9 @@ interface QuotaDocument extends Partial<Pick<Balance, "used" | "held" | "limit" 
     limits: QuotaLine[];
 }
 export declare function decodeBalance(quota: QuotaDocument): Balance;
+/** Of a tenant or a user. A number stands for its digits. */
+export type Name = string | number | bigint;
+export declare function encodeName(field: string, name: unknown): string | undefined;
 /** Refuses names that would lead to another path. */
-export declare function encodeTenant(tenant: string): string;
+export declare function encodeTenant(tenant: Name): string;
 export {};

@@ -27,10 +27,18 @@ function decodeLimit(row) {
         resetAt: row.reset_at,
     };
 }
+export function encodeName(field, name) {
+    if (name === undefined || name === null)
+        return undefined;
+    if (typeof name === "string" || typeof name === "bigint" || Number.isSafeInteger(name))
+        return String(name);
+    throw new Invalid(`${field} must be text, a bigint, or a whole number below 2^53`, { reason: "INVALID" });
+}
 /** Refuses names that would lead to another path. */
 export function encodeTenant(tenant) {
-    if (typeof tenant !== "string" || ["", ".", ".."].includes(tenant)) {
-        throw new Invalid(`the tenant ${JSON.stringify(tenant)} is not a name that a URL can have`, { reason: "INVALID" });
+    const name = encodeName("tenant", tenant);
+    if (name === undefined || ["", ".", ".."].includes(name)) {
+        throw new Invalid(`the tenant ${JSON.stringify(name)} is not a name that a URL can have`, { reason: "INVALID" });
     }
-    return encodeURIComponent(tenant);
+    return encodeURIComponent(name);
 }

@@ -15,11 +15,13 @@ const AMOUNT_MAX = 2n ** 64n - 1n;
 const FLOAT_NOISE = 1e-9;
 const UNITS = ["units", "tokens", "requests", "slots", "micros"];
 
-type NumbersDocument = Record<string, number | string>;
+export type NumbersDocument = Record<string, number | string>;
 
-/** Amounts to hold, as the API reads them. They must be whole. */
+/** Amounts to hold, as the API reads them. A fraction is rounded up. A hold of 0 tokens is no hold, and the ledger would refuse it. */
 export function amountsDocument(field: string, amounts: StatedAmounts): NumbersDocument {
-  return renameUnits(field, numbersDocument(field, amounts));
+  const document = renameUnits(field, numbersDocument(field, amounts, { roundsUp: true }));
+  if (document["tokens"] === 0) delete document["tokens"];
+  return document;
 }
 
 /** Amounts that were used, as the API reads them. A fraction is rounded up. */
@@ -52,7 +54,7 @@ export function numbersDocument(field: string, amounts: object, { roundsUp = fal
       document[unit] = amount <= Number.MAX_SAFE_INTEGER ? Number(amount) : amount.toString();
     } else {
       const shown = typeof amount === "string" ? JSON.stringify(amount) : String(amount);
-      const rule = `${roundsUp ? "a usage is a" : "an amount is a whole"} number from 0 to 2^53 - 1, or a bigint below 2^64`;
+      const rule = `an amount is a ${roundsUp ? "" : "whole "}number from 0 to 2^53 - 1, or a bigint below 2^64`;
       throw new Invalid(`${field}.${unit} is ${shown}; ${rule}`, { reason: "INVALID" });
     }
   }

@@ -19,14 +19,13 @@ const FINAL: Record<Call["kind"], readonly string[]> = {
   reserve: ["CONFLICT", "WRONG_STATE", "ID_TOO_OLD"],
   change: ["CONFLICT", "WRONG_STATE", "ID_TOO_OLD", "NOT_FOUND", "INVALID"],
   read: [],
+  probe: [],
 };
 
 /** How a gateway of an earlier release begins its refusal of details. */
 const NO_DETAILS = '"details" is an unknown field';
 
 export interface Call extends Request {
-  /** A `reserve` that is refused gives up its id first if an earlier attempt has no answer. A `read` has no effect. */
-  kind: "reserve" | "change" | "read";
   /** The body without `details`, if it has some. A gateway of an earlier release gets this one. */
   plainBody?: string | undefined;
 }
@@ -37,7 +36,8 @@ export function hasEnded(state: unknown): boolean {
 
 /** How long a call may take. */
 export class Deadline {
-  readonly attemptMs: number;
+  attemptMs: number;
+  allowsRetries: () => boolean = () => true;
   readonly #ms: number;
   #endsAt = 0;
 
@@ -99,7 +99,7 @@ export async function submit(http: Http, call: Call, deadline: Deadline, wait?: 
     const pauseMs = Math.max(pause(failures), waitMs);
     // An attempt that is cut off by the deadline would make a certain outcome unknown.
     const neededMs = unanswered ? 0 : deadline.attemptMs;
-    if (pauseMs + neededMs >= deadline.leftMs) throw failure;
+    if (pauseMs + neededMs >= deadline.leftMs || (reply.kind !== "refused" && !deadline.allowsRetries())) throw failure;
     await sleep(pauseMs, wait?.signal);
     if (wait?.signal?.aborted) throw failure;
   }

@@ -1,15 +1,17 @@
 import { sleep, untilEndOrAbort } from "./abort.js";
-import { amountsDocument, usageDocument, type StatedAmounts } from "./amounts.js";
-import { Background } from "./background.js";
+import { amountsDocument, usageDocument, type NumbersDocument, type StatedAmounts } from "./amounts.js";
+import { Background, unref } from "./background.js";
+import { Breaker, PROBE, PROBE_PAUSE_MS } from "./breaker.js";
 import { Deadline, hasEnded, submit, type Call } from "./call.js";
-import { HoldfastError, Invalid, Unknown } from "./errors.js";
+import { Clock } from "./clock.js";
+import { HoldfastError, Invalid, isUndecided, Unavailable, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
-import type { Http } from "./http.js";
+import { attempt, type Http } from "./http.js";
 import { labelsDocument, type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation, startOf } from "./reservation.js";
-import { decodeBalance, encodeTenant, type Balance, type TierChange } from "./tenants.js";
-import { isUlid, ulid } from "./ulid.js";
+import { decodeBalance, encodeName, encodeTenant, type Balance, type Name, type TierChange } from "./tenants.js";
+import { isUlid } from "./ulid.js";
 import { detailsDocument, queryOf, type Details, type UsageQuery, type UsageReport, type UsageRows } from "./usage.js";
 import { checkedWaitMs, OUTAGE_PAUSE_MS, Wait } from "./wait.js";
 
@@ -22,13 +24,13 @@ export interface ClientOptions {
   deadlineMs?: number;
   /** Used instead of the global `fetch`. */
   fetch?: typeof fetch;
-  /** Gets problems that no call can report, such as a reservation that could not be ended. `console.warn` unless set. */
+  /** Gets problems that no call can report, such as a reservation that could not be ended, or an outage. `console.warn` unless set. */
   warn?: (message: string, error: unknown) => void;
 }
 
 /** What a request is about. The limits of the plan depend on it. */
 export interface Subject {
-  user?: string | undefined;
+  user?: Name | undefined;
   model?: string | undefined;
   region?: string | undefined;
   /** Labels that the plan declares, such as `{ run: "r1" }`. */
@@ -64,20 +66,28 @@ export interface ReserveOptions extends Subject, StartOptions {
   waitMs?: number | undefined;
   /** Ends the reserve and its wait at once, with the signal's reason. It has no effect on work that has begun. */
   signal?: AbortSignal | undefined;
+  /** Whether a service's caller waits for it. It then ends as soon as an outage is known. @internal */
+  isUrgent?: boolean;
+}
+
+/** What a reserve or a report is about, with the names of the API. @internal */
+export interface SubjectDocument {
+  readonly [member: string]: unknown;
+  readonly tenant: string | undefined;
 }
 
 type Work<T> = (reservation: Reservation) => Promise<T> | T;
 
-/** Refusals of an id that the client has made. Nothing is held under it, so the client makes another one. */
-const NEW_ID_HELPS = ["ID_IN_FUTURE", "ID_TOO_OLD", "WRONG_STATE"];
 const NEW_ID_TRIES = 3;
 
 /** Reserves, starts and settles capacity at a gateway. */
 export class Client {
   readonly #http: Http;
   readonly #deadlineMs: number;
-  /** How far the ledger's clock is ahead of this machine's. */
-  #aheadMs = 0;
+  #isProbing = false;
+  #hasWarnedOfUnheld = false;
+  /** @internal */
+  readonly clock = new Clock();
   /** @internal */
   readonly background: Background;
   /** @internal */
@@ -94,12 +104,14 @@ export class Client {
     const send = options.fetch ?? globalThis.fetch;
     const given = url ?? (variable("HOLDFAST_URL") || "http://127.0.0.1:8080");
     const [first = "", ...others] = (Array.isArray(given) ? given : String(given).split(",")).map((one: string) => one.trim()).filter(Boolean);
-    this.#http = { gateways: new Gateways(baseOf(first), ...others.map(baseOf)), headers, fetch: (...request) => send(...request) };
+    const gateways = new Gateways(baseOf(first), ...others.map(baseOf));
     this.#deadlineMs = options.deadlineMs ?? 15_000;
     if (!(this.#deadlineMs > 0 && this.#deadlineMs < 2 ** 31)) {
       throw new Invalid(`deadlineMs is ${this.#deadlineMs}; it must be above 0 and below 2^31`);
     }
-    this.warn = options.warn ?? ((message, error) => console.warn(`holdfast: ${message}`, error));
+    this.warn = options.warn ?? ((message, error) => console.warn(`holdfast: ${message}`, error ?? ""));
+    const breaker = new Breaker(gateways.count, this.#deadlineMs, this.warn);
+    this.#http = { gateways, breaker, headers, fetch: (...request) => send(...request) };
     this.background = new Background(this.warn);
   }
 
@@ -109,12 +121,12 @@ export class Client {
    *
    * `tenant` may be null if the key belongs to a tenant.
    */
-  reserve<T>(tenant: string | null, route: string, amounts: StatedAmounts, work: Work<T>): Promise<T>;
-  reserve<T>(tenant: string | null, route: string, amounts: StatedAmounts, options: ReserveOptions, work: Work<T>): Promise<T>;
+  reserve<T>(tenant: Name | null, route: string, amounts: StatedAmounts, work: Work<T>): Promise<T>;
+  reserve<T>(tenant: Name | null, route: string, amounts: StatedAmounts, options: ReserveOptions, work: Work<T>): Promise<T>;
   /** Without `work`, the caller ends the reservation: with `await using`, or with `finally { await reservation.end() }`. */
-  reserve(tenant: string | null, route: string, amounts: StatedAmounts, options?: ReserveOptions): Promise<Reservation>;
+  reserve(tenant: Name | null, route: string, amounts: StatedAmounts, options?: ReserveOptions): Promise<Reservation>;
   async reserve<T>(
-    tenant: string | null,
+    tenant: Name | null,
     route: string,
     amounts: StatedAmounts,
     optionsOrWork: ReserveOptions | Work<T> = {},
@@ -132,7 +144,7 @@ export class Client {
 
   /** The reservation with this id, for example to settle the work of another process. The client does not renew it. */
   async get(id: string): Promise<Reservation> {
-    const call = { kind: "read", id, method: "GET", path: `/v1/reservations/${checked(id)}` } as const;
+    const call = { kind: "read", id: checked(id), method: "GET", path: `/v1/reservations/${checked(id)}` } as const;
     return new Reservation(this, await this.#submit(call));
   }
 
@@ -149,14 +161,37 @@ export class Client {
 
   /** Reports what was used already. It counts whatever the limits say, and once for each `id` (a ULID). */
   async report(
-    tenant: string | null,
+    tenant: Name | null,
     route: string,
     used: StatedAmounts,
     options: Subject & { id?: string; details?: Details } = {},
   ): Promise<Receipt> {
-    const id = checked(options.id ?? this.#newId());
-    const document = { id, route, used: usageDocument(used), ...subjectOf(tenant, options) };
-    return this.#post(id, "/v1/usage", { ...document, details: detailsDocument(options.details) });
+    const document = { ...subjectOf(tenant, route, options), used: usageDocument(used), details: detailsDocument(options.details) };
+    return this.#report(document, options.id);
+  }
+
+  /** Books the usage of units that a reservation has not held. Without an outcome, the client goes on in the background. @internal */
+  async reportUnheld(reservation: Reservation, subject: SubjectDocument, used: NumbersDocument, details?: object): Promise<void> {
+    if (!this.#hasWarnedOfUnheld) {
+      this.#hasWarnedOfUnheld = true;
+      const units = Object.keys(used).join(" and ");
+      this.warn(`usage of ${units} is booked without a hold; limits on a unit refuse only requests that hold it`, undefined);
+    }
+    const document = { ...subject, used: { ...used, requests: 0 }, details };
+    let keptId: string | undefined;
+    const report = async (): Promise<unknown> => {
+      try {
+        return await this.#report(document, keptId);
+      } catch (error) {
+        if (error instanceof Unknown) keptId = error.id;
+        if (isUndecided(error) || document.details === undefined) throw error;
+        this.warn(`the reservation ${reservation.id} is booked without its details`, error);
+        document.details = undefined;
+        return report();
+      }
+    };
+    if (reservation.receipt.journaled) this.background.endLater(reservation.id, report);
+    else await this.background.end(reservation.id, report);
   }
 
   /** A page of the usage record. A key of a tenant or a user reads only its own rows. */
@@ -170,47 +205,72 @@ export class Client {
   }
 
   /** The tenant's tier, and what it has used and has left. */
-  async balance(tenant: string): Promise<Balance> {
-    return decodeBalance(await this.#read(`/api/quota/${encodeTenant(tenant)}`, "limits"));
+  async balance(tenant: Name): Promise<Balance> {
+    const path = `/api/quota/${encodeTenant(tenant)}`;
+    return decodeBalance(await this.#read(path, "limits", { tenant: encodeName("tenant", tenant) }));
   }
 
   /** Moves the tenant to a tier of the plan, or with null to the default tier. It needs an operator's key, and is safe to repeat. */
-  async setTier(tenant: string, tier: string | null): Promise<TierChange> {
+  async setTier(tenant: Name, tier: string | null): Promise<TierChange> {
     const path = `/api/admin/tenants/${encodeTenant(tenant)}/tier`;
     return this.#submit<TierChange>({ kind: "change", id: "", method: "PUT", path, body: JSON.stringify({ tier }), answerHas: "changed" });
   }
 
   /** Waits for reservations that the client still ends in the background. Call this before the program ends. */
   async close(): Promise<void> {
+    this.#isProbing = false;
     await this.background.close();
   }
 
   /** @internal */
   async change(id: string, step: string, document: object): Promise<Receipt> {
-    return this.#post(id, `/v1/reservations/${checked(id)}/${step}`, document);
+    return this.#post(checked(id), `/v1/reservations/${checked(id)}/${step}`, document);
   }
 
-  /** The ledger's time, as far as this client knows it. @internal */
-  ledgerMs(): number {
-    return Date.now() + this.#aheadMs;
+  /** Whether the circuit breaker has logged an outage that still lasts. @internal */
+  get isInOutage(): boolean {
+    return this.#http.breaker.isOpen;
   }
 
-  async #reserve(tenant: string | null, route: string, amounts: StatedAmounts, options: ReserveOptions): Promise<Reservation> {
+  async #report(document: { details?: object | undefined }, chosenId: string | undefined): Promise<Receipt> {
+    for (let tries = 1; ; tries++) {
+      const id = checked(chosenId ?? this.clock.newId());
+      try {
+        return await this.#post(id, "/v1/usage", { id, ...document });
+      } catch (error) {
+        const hasWrongTime = this.clock.learnFromRefusal(error) && error instanceof Invalid;
+        if (!hasWrongTime || chosenId !== undefined || tries === NEW_ID_TRIES) throw error;
+      }
+    }
+  }
+
+  /** Asks until a gateway no longer hangs. */
+  async #probe(): Promise<void> {
+    const { breaker } = this.#http;
+    this.#isProbing = true;
+    while (this.#isProbing && !breaker.allowsAttempts) {
+      await attempt(this.#http, PROBE, breaker.patienceMs);
+      await new Promise<void>((resume) => unref(setTimeout(resume, PROBE_PAUSE_MS)));
+    }
+    this.#isProbing = false;
+  }
+
+  async #reserve(tenant: Name | null, route: string, amounts: StatedAmounts, options: ReserveOptions): Promise<Reservation> {
     const { start = true, minimum, key, signal } = options;
     if (options.waitMs !== undefined && options.id !== undefined) {
       throw new Invalid("waitMs cannot be used with id, since each ask needs a new id; use key instead", { reason: "INVALID" });
     }
     signal?.throwIfAborted();
+    const subject = subjectOf(tenant, route, options);
     const body = JSON.stringify({
-      route,
+      ...subject,
       amounts: amountsDocument("amounts", amounts),
-      ...subjectOf(tenant, options),
       minimum: minimum && amountsDocument("minimum", minimum),
       hold_ttl_ms: options.holdTtlMs,
       key,
       start: start ? startOf(options) : undefined,
     });
-    const decision = this.#askUntilDecided(body, options, new Wait(checkedWaitMs(options.waitMs), signal));
+    const decision = this.#askUntilDecided(subject, body, options, new Wait(checkedWaitMs(options.waitMs), signal));
     await untilEndOrAbort(decision, signal);
     if (!signal?.aborted) return decision;
     this.background.run(this.#abandon(decision, options));
@@ -225,12 +285,17 @@ export class Client {
     if (options.id === undefined) this.background.endLater(id, () => this.cancel(id));
   }
 
-  async #askUntilDecided(body: string, options: ReserveOptions, wait: Wait): Promise<Reservation> {
+  async #askUntilDecided(subject: SubjectDocument, body: string, options: ReserveOptions, wait: Wait): Promise<Reservation> {
+    const { breaker } = this.#http;
     for (;;) {
       try {
-        return await this.#ask(body, options, wait);
+        if (!breaker.allowsAttempts && wait.place === undefined) {
+          throw new Unavailable("the gateway does not answer", { id: options.id, reason: "UNREACHABLE", retryAfterMs: 1_000 });
+        }
+        return await this.#ask(subject, body, options, wait);
       } catch (error) {
         if (!(error instanceof HoldfastError)) throw error;
+        if (!breaker.allowsAttempts && !this.#isProbing) void this.#probe();
         error.hasWaited = wait.place !== undefined;
         if (!wait.continuesAfter(error)) throw error;
         await sleep(error.retryAfterMs ?? OUTAGE_PAUSE_MS, wait.signal);
@@ -239,14 +304,21 @@ export class Client {
     }
   }
 
-  async #ask(body: string, options: ReserveOptions, wait: Wait): Promise<Reservation> {
-    const { start = true, quota } = options;
+  async #ask(subject: SubjectDocument, body: string, options: ReserveOptions, wait: Wait): Promise<Reservation> {
+    const { start = true, quota, key, isUrgent } = options;
+    const { breaker } = this.#http;
     const deadline = new Deadline(this.#deadlineMs);
+    if (isUrgent) deadline.attemptMs = breaker.patienceMs;
+    if (isUrgent || !breaker.allowsRetries) deadline.allowsRetries = () => breaker.allowsRetries;
+    // With a key, the receipt of an earlier request is an answer too.
+    const ofKey = key === undefined ? undefined : { idempotency_key: key, tenant: subject.tenant };
     for (let tries = 1; ; tries++) {
-      const id = checked(options.id ?? this.#newId());
+      const id = checked(options.id ?? this.clock.newId());
       const path = `/v1/reservations/${id}${quota ? "?quota=true" : ""}`;
       try {
-        let receipt = await this.#submit({ kind: "reserve", id, method: "PUT", path, body }, deadline, wait);
+        const sentMs = Date.now();
+        let receipt = await this.#submit({ kind: "reserve", id, method: "PUT", path, body, subject: ofKey }, deadline, wait);
+        if (receipt.id === id && options.id === undefined) this.clock.learnFromDecision(receipt.reserved_at_ms, sentMs);
         if (hasEnded(receipt.state)) {
           const facts = { id: receipt.id, reason: "WRONG_STATE", problem: receipt };
           throw new Invalid(`the reservation ${receipt.id} has ended: ${receipt.state}`, facts);
@@ -257,18 +329,19 @@ export class Client {
           receipt = await this.change(receipt.id, "start", startOf({ ...options, operation: options.operation ?? id }));
           isRepeated = false;
         }
-        const reservation = new Reservation(this, receipt, isRepeated);
+        const reservation = new Reservation(this, receipt, isRepeated, subject);
         if (!isRepeated) reservation.keep();
         return reservation;
       } catch (error) {
+        const hasWrongTime = this.clock.learnFromRefusal(error);
         if (options.id !== undefined) throw error;
         if (error instanceof Unknown) {
           const { id: lost = id } = error;
           this.background.endLater(lost, () => (lost === id ? this.cancel(id) : this.#endOperation(lost, id)));
         }
-        const mayHelp = error instanceof Invalid && error.id === id && NEW_ID_HELPS.includes(error.reason ?? "");
+        // Nothing is held under such an id, so the client makes another one.
+        const mayHelp = error instanceof Invalid && error.id === id && (hasWrongTime || error.reason === "WRONG_STATE");
         if (!mayHelp || tries === NEW_ID_TRIES) throw error;
-        this.#learnTime(error);
       }
     }
   }
@@ -280,36 +353,26 @@ export class Client {
     await this.change(id, "settle", { used: { requests: 0, tokens: 0, micros: 0 } });
   }
 
-  async #post(id: string, path: string, document: { details?: object | undefined }): Promise<Receipt> {
+  async #post(id: string, path: string, document: { id?: string; details?: object | undefined }): Promise<Receipt> {
     const plainBody = document.details && JSON.stringify({ ...document, details: undefined });
     return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document), plainBody });
   }
 
-  async #read<T>(path: string, answerHas: string): Promise<T> {
-    return this.#submit<T>({ kind: "read", id: "", method: "GET", path, answerHas });
+  async #read<T>(path: string, answerHas: string, subject?: Call["subject"]): Promise<T> {
+    return this.#submit<T>({ kind: "read", id: "", method: "GET", path, answerHas, subject });
   }
 
   async #submit<T = Receipt>(call: Call, deadline = new Deadline(this.#deadlineMs), wait?: Wait): Promise<T> {
     const answer = await submit(this.#http, call, deadline, wait);
     return answer.document as T;
   }
-
-  #newId(): string {
-    return ulid(this.ledgerMs());
-  }
-
-  /** The ledger refuses ids that are too old or too new. Then this machine's clock is wrong. */
-  #learnTime(error: HoldfastError): void {
-    const atMs = Date.parse(error.headers.get("date") ?? "");
-    if (error.reason?.startsWith("ID_") && !Number.isNaN(atMs)) this.#aheadMs = atMs - Date.now();
-  }
 }
 
-/** What a request is about, with the names of the API. */
-function subjectOf(tenant: string | null, { user, model, region, labels, optionalLabels }: Subject): object {
+function subjectOf(tenant: Name | null, route: string, { user, model, region, labels, optionalLabels }: Subject): SubjectDocument {
   return {
-    tenant: tenant ?? undefined,
-    user,
+    route,
+    tenant: encodeName("tenant", tenant),
+    user: encodeName("user", user),
     model,
     region,
     labels: labelsDocument("labels", labels),

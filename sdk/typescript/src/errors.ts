@@ -111,6 +111,17 @@ export function isUndecided(error: unknown): error is HoldfastError {
   return error instanceof Unavailable || error instanceof Unknown || (error instanceof Invalid && error.reason === undefined);
 }
 
+/** Whether `open` lets the request pass. One that has waited is over a limit, and a flood must not buy free requests. */
+export function mayFailOpen(error: unknown): boolean {
+  if (!(error instanceof Unavailable || error instanceof Unknown)) return false;
+  return !error.hasWaited && error.problem["share"] === undefined && error.problem["ceiling"] !== "label_values";
+}
+
+/** Whether a service's caller should learn of it. Any other error is the service's own mistake. */
+export function isForCaller(error: unknown): error is HoldfastError {
+  return error instanceof HoldfastError && (!(error instanceof Invalid) || error.problem["wrong_input"] === true);
+}
+
 function textOf(value: unknown): string | undefined {
   return typeof value === "string" ? value : undefined;
 }

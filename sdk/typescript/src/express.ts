@@ -1,29 +1,23 @@
 import type { StatedAmounts } from "./amounts.js";
 import { TIMER_MAX_MS, unref } from "./background.js";
 import type { Client } from "./client.js";
-import { Invalid, Rejected, Unavailable, Unknown, type HoldfastError } from "./errors.js";
+import { Invalid, isForCaller, mayFailOpen, Rejected, type HoldfastError } from "./errors.js";
+import { waitForBody, waitForEnd, waitForPipe, type ServerResponse } from "./hang-ups.js";
 import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
+import type { Name } from "./tenants.js";
 import { checkedWaitMs } from "./wait.js";
 
-/** What the middleware needs of a response of Express or of Node.js. */
-export interface ServerResponse {
-  statusCode: number;
-  readonly headersSent: boolean;
-  readonly writableEnded?: boolean;
-  setHeader(name: string, value: string): unknown;
-  end(body: string): unknown;
-  once(event: "close", listener: () => void): unknown;
-}
+export type { ServerResponse };
 
 type Maybe<T> = T | Promise<T>;
 
 export interface BudgetOptions<Req, Res> {
   /** Who pays. Null if the client's key belongs to a tenant. */
-  tenant: (req: Req) => Maybe<string | null>;
+  tenant: (req: Req) => Maybe<Name | null>;
   /** The plan's route, for example `chat.generate`. */
   route: (req: Req) => Maybe<string>;
-  user?: (req: Req) => Maybe<string | undefined>;
+  user?: (req: Req) => Maybe<Name | undefined>;
   /** Labels that the plan declares. One without a value is left out. */
   labels?: (req: Req) => Maybe<Labels | undefined>;
   /** What to reserve. One request unless set. */
@@ -48,6 +42,8 @@ export interface BudgetOptions<Req, Res> {
   open?: boolean;
   /** How long a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it. */
   waitMs?: number | undefined;
+  /** Returns your own response to a refused request, or undefined for the usual one. It gets `Retry-After` and the quota headers. */
+  refusal?: (error: HoldfastError, req: Req) => Maybe<Response | undefined>;
 }
 
 /** Headers of the gateway that the caller gets. */
@@ -76,7 +72,10 @@ export function budget<Req extends object, Res extends ServerResponse>(
   // Other programs may rely on a hang-up to free the slot.
   const followsHandler = options.free !== undefined || options.handlerWaitMs !== undefined;
   return async (req, res, next) => {
-    const abort = waitMs > 0 ? new AbortController() : undefined;
+    // The caller may have left during an earlier middleware. Its request then runs, as it would without this one, but does not wait.
+    const hadLeft = res.destroyed === true;
+    const abort = waitMs > 0 && !hadLeft ? new AbortController() : undefined;
+    const piped = waitForPipe(res);
     let reservation: Reservation | undefined;
     let isClosed = false;
     const finish = async (held: Reservation): Promise<void> => {
@@ -86,19 +85,21 @@ export function budget<Req extends object, Res extends ServerResponse>(
         await reportUsage(client, held, options, req, res, status, (used) => held.settle(used));
         await held.end();
       };
-      if (!followsHandler || res.writableEnded || held.isEnding) return settle();
+      if (!(followsHandler || hadLeft) || res.writableEnded || held.isEnding) return settle();
       const ended = waitForEnd(res);
       // A broken stream is not waited for: `pipe` never ends it.
-      if (status === undefined && (await endsWithin(handlerWaitMs, ended))) return settle();
+      if (status === undefined && (await endsWithin(handlerWaitMs, ended, Promise.race([piped, waitForBody(res)])))) return settle();
       await reportUsage(client, held, options, req, res, status, (used) => held.settleProvisionally(used));
       await held.settleProvisionally();
       void ended.then(() => client.background.run(settle()));
     };
-    res.once("close", () => {
-      isClosed = true;
-      abort?.abort();
-      if (reservation) client.background.run(finish(reservation));
-    });
+    if (!hadLeft) {
+      res.once("close", () => {
+        isClosed = true;
+        abort?.abort();
+        if (reservation) client.background.run(finish(reservation));
+      });
+    }
     try {
       const [tenant, route, user, labels, amounts] = await Promise.all([
         options.tenant(req),
@@ -107,17 +108,18 @@ export function budget<Req extends object, Res extends ServerResponse>(
         options.labels?.(req),
         options.amounts?.(req),
       ]);
-      reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, waitMs, signal: abort?.signal });
+      const wait = abort && { waitMs, signal: abort.signal };
+      reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, isUrgent: true, ...wait });
     } catch (error) {
       if (abort?.signal.aborted && error === abort.signal.reason) return;
-      const isOutOfReach = error instanceof Unavailable || error instanceof Unknown;
-      // Names and amounts come from the caller. The gateway answers an invalid one with 400, unless the client finds it first.
-      const isWrong = error instanceof Invalid && (error.httpStatus ?? (error.reason === "INVALID" && 400)) === 400;
-      const isRefused = error instanceof Rejected || isWrong;
-      // A caller reaches this ceiling by sending ever new labels, and must not go uncounted for it.
-      if (isOutOfReach && options.open && !error.hasWaited && error.problem["ceiling"] !== "label_values") next();
-      else if (isOutOfReach || isRefused) refuse(res, error);
-      else next(error);
+      if (options.open && mayFailOpen(error)) {
+        if (!client.isInOutage) client.warn("a request passes without a reservation", error);
+        next();
+      } else if (isForCaller(error)) {
+        await refuse(req, res, error, options).catch(next);
+      } else {
+        next(error);
+      }
       return;
     }
     if (isClosed) {
@@ -129,28 +131,21 @@ export function budget<Req extends object, Res extends ServerResponse>(
     reservations.set(req, reservation);
     const headers = { "x-quota-tier": reservation.tier, ...reservation.receipt.headers };
     if (!res.headersSent) for (const [name, value] of Object.entries(headers)) res.setHeader(name, value);
+    if (hadLeft) client.background.run(finish(reservation));
     next();
   };
 }
 
-function endsWithin(ms: number, ended: Promise<void>): Promise<boolean> {
+/** Whether the handler ends the response in time. False also if it begins a body, and does not end it at once. */
+function endsWithin(ms: number, ended: Promise<void>, begun: Promise<void>): Promise<boolean> {
   return new Promise((resume) => {
     const timer = unref(setTimeout(() => resume(false), Math.min(ms, TIMER_MAX_MS)));
-    void ended.then(() => {
+    const stop = (hasEnded: boolean): void => {
       clearTimeout(timer);
-      resume(true);
-    });
-  });
-}
-
-/** A closed response emits no event when the handler ends it. */
-function waitForEnd(res: ServerResponse): Promise<void> {
-  return new Promise((resume) => {
-    const end = res.end.bind(res);
-    res.end = (...values) => {
-      resume();
-      return end(...values);
+      resume(hasEnded);
     };
+    void ended.then(() => stop(true));
+    void begun.then(() => setTimeout(stop, 0, false));
   });
 }
 
@@ -182,22 +177,36 @@ function isBlank(used: StatedAmounts): boolean {
   return typeof used === "object" && Object.values(used).every((amount) => amount === undefined);
 }
 
-function refuse(res: ServerResponse, error: HoldfastError): void {
+async function refuse<Req, Res extends ServerResponse>(
+  req: Req,
+  res: Res,
+  error: HoldfastError,
+  options: BudgetOptions<Req, Res>,
+): Promise<void> {
+  const response = (await options.refusal?.(error, req)) ?? makeUsualRefusal(error);
+  const body = await response.text();
+  if (res.headersSent) return;
+  res.statusCode = response.status;
+  for (const [name, value] of [...listToldHeaders(error), ...response.headers]) res.setHeader(name, value);
+  res.end(body);
+}
+
+function listToldHeaders(error: HoldfastError): [string, string][] {
+  if (error instanceof Rejected || error instanceof Invalid) return [...error.headers].filter(([name]) => PASSED_ON.test(name));
+  return [["retry-after", String(Math.ceil((error.retryAfterMs ?? 1_000) / 1_000))]];
+}
+
+function makeUsualRefusal(error: HoldfastError): Response {
   if (error instanceof Rejected || error instanceof Invalid) {
-    const headers = [...error.headers].filter(([name]) => PASSED_ON.test(name));
-    if (error.httpStatus !== undefined) return answer(res, error.httpStatus, headers, error.problem);
-    return answer(res, 400, [], { status: 400, title: "Bad Request", code: "invalid_request", detail: error.message });
+    const { customer_detail, ...problem } = error.problem;
+    return makeProblem(error.httpStatus ?? 400, { ...problem, detail: customer_detail ?? error.message });
   }
   // The error names addresses of the platform.
   const detail = "the rate limiter cannot be reached, so the request was not served; try again later";
-  const problem = { status: 503, title: "Service Unavailable", code: "limiter_unavailable", detail };
-  return answer(res, 503, [["retry-after", String(Math.ceil((error.retryAfterMs ?? 1_000) / 1_000))]], problem);
+  return makeProblem(503, { status: 503, title: "Service Unavailable", code: "limiter_unavailable", detail });
 }
 
-function answer(res: ServerResponse, status: number, headers: [string, string][], problem: object): void {
-  if (res.headersSent) return;
-  res.statusCode = status;
-  for (const [name, value] of headers) res.setHeader(name, value);
-  res.setHeader("content-type", "application/problem+json");
-  res.end(JSON.stringify(problem, (_name, value: unknown) => (typeof value === "bigint" ? value.toString() : value)));
+function makeProblem(status: number, problem: object): Response {
+  const body = JSON.stringify(problem, (_name, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
+  return new Response(body, { status, headers: { "content-type": "application/problem+json" } });
 }

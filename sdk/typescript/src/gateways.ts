@@ -15,6 +15,10 @@ export class Gateways {
     this.#current = first;
   }
 
+  get count(): number {
+    return this.#urls.length;
+  }
+
   /** The address for an attempt with this id. */
   choose(id: string): string {
     const home = this.#homes.get(id);

@@ -1,14 +1,18 @@
 import { parseExact } from "./amounts.js";
+import type { Breaker } from "./breaker.js";
 import type { Gateways } from "./gateways.js";
 
 /** Where and how requests are sent. */
 export interface Http {
   gateways: Gateways;
+  breaker: Breaker;
   headers: Headers;
   fetch: typeof fetch;
 }
 
 export interface Request {
+  /** A `reserve` that is refused gives up its id first if an earlier attempt has no answer. A `read` or `probe` has no effect. */
+  kind: "reserve" | "change" | "read" | "probe";
   /** The id of the reservation or the report. */
   id: string;
   method: "GET" | "PUT" | "POST";
@@ -17,6 +21,8 @@ export interface Request {
   body?: string;
   /** A member by which the gateway's answer differs from the page of a proxy: a list or boolean of this name, or else the text `id`. */
   answerHas?: string;
+  /** Members by which an answer belongs to this request, if it does not have its `id`. */
+  subject?: Record<string, string | undefined> | undefined;
 }
 
 /** An answer of the gateway. */
@@ -39,7 +45,19 @@ export type Reply =
 /** Sends a request once. */
 export async function attempt(http: Http, request: Request, timeoutMs: number): Promise<Reply> {
   const url = http.gateways.choose(request.id);
-  return http.gateways.note(request.id, url, await send(http, url, request, timeoutMs));
+  const sentAt = performance.now();
+  const reply = await send(http, url, request, timeoutMs);
+  http.breaker.note(request, url, reply, sentAt);
+  return http.gateways.note(request.id, url, reply);
+}
+
+/** False for the page of a proxy, and for the answer to another request. */
+function isAnswerTo({ id, answerHas, subject }: Request, document: Answer["document"]): boolean {
+  const member = document[answerHas ?? "id"];
+  if (answerHas ? !Array.isArray(member) && typeof member !== "boolean" : typeof member !== "string") return false;
+  if (id !== "" && member === id) return true;
+  if (id !== "" && !subject) return false;
+  return Object.entries(subject ?? {}).every(([name, value]) => value === undefined || !(name in document) || document[name] === value);
 }
 
 async function send(http: Http, url: string, request: Request, timeoutMs: number): Promise<Reply> {
@@ -62,10 +80,8 @@ async function send(http: Http, url: string, request: Request, timeoutMs: number
   }
   const answer = { status, document: objectOf(text), headers };
   if (status >= 200 && status < 300) {
-    const { answerHas } = request;
-    const member = answer.document[answerHas ?? "id"];
-    const isReceipt = answerHas ? Array.isArray(member) || typeof member === "boolean" : typeof member === "string";
-    return isReceipt ? { kind: "done", answer } : { kind: "lost", answer, why: `the answer of ${url} is not a receipt` };
+    if (isAnswerTo(request, answer.document)) return { kind: "done", answer };
+    return { kind: "lost", answer, why: `the answer of ${url} is not a receipt for this request` };
   }
   // The gateway has stored the settlement, and sends it when the ledger is back.
   if (answer.document["journaled"] === true) {

@@ -1,8 +1,8 @@
 /// <reference lib="esnext.disposable" preserve="true" />
-import { usageDocument, type Amount, type StatedAmounts } from "./amounts.js";
+import { usageDocument, type Amount, type NumbersDocument, type StatedAmounts } from "./amounts.js";
 import { TIMER_MAX_MS, unref } from "./background.js";
 import { hasEnded } from "./call.js";
-import type { Client, StartOptions } from "./client.js";
+import type { Client, StartOptions, SubjectDocument } from "./client.js";
 import { isUndecided, Unavailable, Unknown } from "./errors.js";
 import type { Receipt, State, Tier } from "./receipt.js";
 import { detailsDocument, type Details } from "./usage.js";
@@ -12,11 +12,22 @@ const RENEW_AGAIN_MS = 1_000;
 /** However short the hold is. */
 const RENEW_MIN_MS = 20;
 
+/** The body of a call that changes a reservation. */
+interface Change {
+  [member: string]: unknown;
+  used?: NumbersDocument;
+  details?: object | undefined;
+}
+
 /** A reservation. Each call may be repeated after an error: the same content gets the same receipt. */
 export class Reservation {
   /** Whether an earlier request with the same idempotency key made the reservation. Then the client does not end it by itself. */
   readonly isRepeated: boolean;
   readonly #client: Client;
+  /** What a report needs. Undefined if another client has reserved. */
+  readonly #subject: SubjectDocument | undefined;
+  /** The usage of units that are not held, as far as it was reported. */
+  readonly #reported: Record<string, bigint> = {};
   #receipt: Receipt;
   /** The last end that the program has asked for, unless the ledger refused it. */
   #ending: (() => Promise<Receipt>) | undefined;
@@ -30,7 +41,8 @@ export class Reservation {
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   /** @internal */
-  constructor(client: Client, receipt: Receipt, isRepeated = false) {
+  constructor(client: Client, receipt: Receipt, isRepeated = false, subject?: SubjectDocument) {
+    this.#subject = subject;
     this.#client = client;
     this.#receipt = receipt;
     this.isRepeated = isRepeated;
@@ -67,7 +79,7 @@ export class Reservation {
   /** How much of the plan's own unit was booked. Null until the reservation is settled. */
   get usedUnits(): Amount | null {
     const { actual } = this.#receipt;
-    return actual ? (actual.tokens ?? 0) : null;
+    return actual ? (actual.tokens ?? Number(this.#reported["tokens"] ?? 0)) : null;
   }
 
   /** Whether the program has ended the reservation, or tries to. @internal */
@@ -154,7 +166,7 @@ export class Reservation {
   keep(): void {
     const { expires_at_ms, started_at_ms, reserved_at_ms } = this.#receipt;
     // The reservation may be older than this client, and the client's clock is only about right.
-    const leftMs = Math.max(expires_at_ms - this.#client.ledgerMs(), RENEW_AGAIN_MS);
+    const leftMs = Math.max(expires_at_ms - this.#client.clock.nowMs(), RENEW_AGAIN_MS);
     this.#ttlMs = Math.ceil(Math.min(expires_at_ms - (started_at_ms ?? reserved_at_ms), leftMs));
     if (this.#ttlMs > 0) this.#renewIn(this.#ttlMs / 3);
   }
@@ -168,7 +180,7 @@ export class Reservation {
     return this.#mayBeStarted ? this.#client.cancel(this.id) : this.#change("release", {});
   }
 
-  async #end(step: string, document: object): Promise<Receipt> {
+  async #end(step: string, document: Change): Promise<Receipt> {
     // If the outcome stays unknown, only the same end may be repeated.
     const ending = (): Promise<Receipt> => (this.#estimate ? this.#replaceEstimate(document) : this.#change(step, document));
     this.#ending = ending;
@@ -180,7 +192,7 @@ export class Reservation {
     }
   }
 
-  async #replaceEstimate(settlement: object): Promise<Receipt> {
+  async #replaceEstimate(settlement: Change): Promise<Receipt> {
     // The estimate may not have reached the ledger yet.
     if (!hasEnded(this.state)) await this.#estimate?.();
     const receipt = await this.#change("correct", { ...settlement, estimated: undefined });
@@ -188,7 +200,28 @@ export class Reservation {
     return receipt;
   }
 
-  async #change(step: string, document: object): Promise<Receipt> {
+  /** The ledger refuses the usage of a unit that is not held. So that follows as a report. */
+  async #change(step: string, document: Change): Promise<Receipt> {
+    const used = { ...document.used };
+    const unheld = (["tokens", "micros"] as const).filter((unit) => used[unit] && this.#receipt.reserved[unit] === undefined);
+    if (!this.#subject || unheld.length === 0) return this.#send(step, document);
+    for (const unit of unheld) delete used[unit];
+    // The details describe the tokens.
+    const ofTokens = unheld.includes("tokens") ? document.details : undefined;
+    const receipt = await this.#send(step, { ...document, used, details: ofTokens ? undefined : document.details });
+    const more: Partial<Record<string, bigint>> = {};
+    for (const unit of unheld) {
+      const total = BigInt(document.used?.[unit] ?? 0);
+      const before = this.#reported[unit] ?? 0n;
+      if (total <= before) continue;
+      more[unit] = total - before;
+      this.#reported[unit] = total;
+    }
+    if (Object.keys(more).length > 0) await this.#client.reportUnheld(this, this.#subject, usageDocument(more), ofTokens);
+    return receipt;
+  }
+
+  async #send(step: string, document: object): Promise<Receipt> {
     const receipt = await this.#client.change(this.id, step, document);
     // The answer to a renewal may come after a later one.
     if (!(receipt.revision < this.#receipt.revision)) this.#receipt = { ...this.#receipt, ...receipt };
@@ -221,7 +254,7 @@ export class Reservation {
 }
 
 /** What a start says. */
-export function startOf({ operation, usageDeadlineMs }: StartOptions): object {
+export function startOf({ operation, usageDeadlineMs }: StartOptions): Record<string, unknown> {
   return { operation, usage_deadline_ms: usageDeadlineMs };
 }
 

@@ -78,10 +78,20 @@ function decodeLimit(row: QuotaLine): LimitBalance {
   };
 }
 
+/** Of a tenant or a user. A number stands for its digits. */
+export type Name = string | number | bigint;
+
+export function encodeName(field: string, name: unknown): string | undefined {
+  if (name === undefined || name === null) return undefined;
+  if (typeof name === "string" || typeof name === "bigint" || Number.isSafeInteger(name)) return String(name);
+  throw new Invalid(`${field} must be text, a bigint, or a whole number below 2^53`, { reason: "INVALID" });
+}
+
 /** Refuses names that would lead to another path. */
-export function encodeTenant(tenant: string): string {
-  if (typeof tenant !== "string" || ["", ".", ".."].includes(tenant)) {
-    throw new Invalid(`the tenant ${JSON.stringify(tenant)} is not a name that a URL can have`, { reason: "INVALID" });
+export function encodeTenant(tenant: Name): string {
+  const name = encodeName("tenant", tenant);
+  if (name === undefined || ["", ".", ".."].includes(name)) {
+    throw new Invalid(`the tenant ${JSON.stringify(name)} is not a name that a URL can have`, { reason: "INVALID" });
   }
-  return encodeURIComponent(tenant);
+  return encodeURIComponent(name);
 }

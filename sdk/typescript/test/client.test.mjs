@@ -207,20 +207,58 @@ test("a gateway that does not listen has certainly done nothing", async () => {
   assert.equal(error.reason, "UNREACHABLE");
 });
 
-test("an id of a wrong clock is replaced", async (t) => {
-  const now = Date.now;
-  t.after(() => (Date.now = now));
-  Date.now = () => now() + 3_600_000;
-  const inFuture = [422, { reason: "ID_IN_FUTURE" }, { date: new Date(now()).toUTCString() }];
-  const { client, requests } = await world(t, at("reserve", inFuture));
-  await reserve(client);
-  await reserve(client);
+test("ids follow the ledger's clock", async (t) => {
   const digits = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
-  const timeOf = ({ id }) => [...id.slice(0, 10)].reduce((ms, digit) => ms * 32 + digits.indexOf(digit), 0);
-  const [wrong, ...right] = requests.map((request) => timeOf(request) - now());
-  assert.ok(wrong > 3_000_000, `${wrong}`);
-  assert.equal(right.length, 2);
-  assert.ok(right.every((aheadMs) => Math.abs(aheadMs) < 60_000), right.join());
+  const timeOf = (id) => [...id.slice(0, 10)].reduce((ms, digit) => ms * 32 + digits.indexOf(digit), 0);
+  for (const aheadMs of [-30_000, 7_200_000]) {
+    const answer = ({ id }) => {
+      const nowMs = Date.now() + aheadMs;
+      if (timeOf(id) > nowMs + 5_000) return problem(422, "ID_IN_FUTURE", { latest_ms: nowMs + 5_000 });
+      if (timeOf(id) < nowMs - 900_000) return problem(422, "ID_TOO_OLD", { floor_ms: nowMs - 900_000 });
+      return [200, receipt(id, "STARTED", { reserved_at_ms: nowMs })];
+    };
+    await (await world(t, answer)).client.report("acme", "chat.generate", { tokens: 1 });
+    const { client } = await world(t, answer);
+    (await reserve(client)).detach();
+    const { id } = (await reserve(client)).detach();
+    assert.ok(Math.abs(timeOf(id) - Date.now() - aheadMs) < 20_000);
+  }
+});
+
+test("an answer for another request is not accepted", async (t) => {
+  const other = ulid(Date.now());
+  const { client, requests } = await world(t, at("reserve", [200, receipt(other, "STARTED")]));
+  assert.equal((await reserve(client)).detach().id, requests[0].id);
+  const keyed = await world(t, at("reserve", ...["other", "own"].map((key) => [200, receipt(other, "STARTED", { idempotency_key: key })])));
+  assert.equal((await reserve(keyed.client, { key: "own" })).receipt.idempotency_key, "own");
+  const balances = await world(t, (_request, number) => [200, { tenant: String(9 - number), limits: [], used: 9 - number }]);
+  assert.equal((await balances.client.balance(7)).used, 7);
+});
+
+test("usage without a hold is reported once", async (t) => {
+  const { client, requests } = await world(t, at("report", lost));
+  const reservation = await client.reserve(7, "http", { units: 599.5 }, { user: 8n });
+  for (const _ of [1, 2]) await reservation.settle({ units: 5, micros: 9 });
+  const bodies = requests.map(({ body }) => body);
+  assert.deepEqual([bodies[0].amounts, bodies[1].used], [{ tokens: 600 }, { tokens: 5 }]);
+  assert.deepEqual(bodies[2], { id: bodies[3].id, route: "http", tenant: "7", user: "8", used: { micros: 9, requests: 0 } });
+  assert.equal(requests.at(4).step, "settle");
+  assert.equal(requests.length, 5);
+});
+
+test("after an outage has begun a reserve gets one attempt, but overload is no outage", async (t) => {
+  let answer = problem(503, "OVERLOADED", { effect: "none" });
+  const { client, requests, warnings } = await world(t, () => answer, { deadlineMs: 3_000 });
+  await assert.rejects(reserve(client), Unavailable);
+  assert.deepEqual(warnings, []);
+  answer = busy;
+  while (warnings.length === 0) await assert.rejects(reserve(client), Unavailable);
+  const attempts = requests.length;
+  await assert.rejects(reserve(client), Unavailable);
+  assert.equal(requests.length, attempts + 1);
+  answer = undefined;
+  await (await reserve(client)).release();
+  assert.deepEqual(warnings.map((message) => message.split(",")[0]), ["an outage has begun", "the outage has ended"]);
 });
 
 test("a reservation that has ended is not used again", async (t) => {
@@ -292,13 +330,13 @@ test("a reservation is renewed until it ends, also after a failure", async (t) =
 
 test("amounts are exact or refused", async (t) => {
   const large = 2n ** 64n - 1n;
-  const text = `{"id": "01", "state": "STARTED", "reserved": {"tokens": ${large}, "tokens_str": "${large}", "requests": 1}, "revision": 1}`;
-  const { client, requests } = await world(t, at("reserve", [200, text]));
+  const text = (id) => `{"id": "${id}", "state": "STARTED", "reserved": {"tokens": ${large}, "tokens_str": "${large}", "requests": 1}, "revision": 1}`;
+  const { client, requests } = await world(t, ({ id }) => [200, text(id)]);
   const reservation = await client.reserve("acme", "chat.generate", { tokens: large, requests: 5n });
   assert.deepEqual(requests[0].body.amounts, { tokens: String(large), requests: 5 });
   assert.deepEqual(reservation.receipt.reserved, { tokens: large, requests: 1 });
   reservation.detach();
-  for (const wrong of [1.5, -1, -1n, NaN, Infinity, 2 ** 53, 2n ** 64n, "600", null, undefined, true]) {
+  for (const wrong of [-0.5, -1, -1n, NaN, Infinity, 2 ** 53, 2n ** 64n, "600", null, undefined, true]) {
     const error = await client.reserve("acme", "chat.generate", { tokens: wrong }).catch((error) => error);
     assert.ok(error instanceof Invalid && error.message.startsWith("amounts.tokens is "), `${wrong}: ${error}`);
   }

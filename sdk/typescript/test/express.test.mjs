@@ -154,12 +154,13 @@ test("without the ledger, requests are refused or pass uncounted", async (t) => 
   }
 });
 
-test("an invalid name is the caller's error, and other errors are the program's", async (t) => {
-  const named = await world(t, { answer: () => problem(400, "INVALID"), handler: () => assert.fail("refused") });
+test("a wrong label is the caller's error, and other errors are the program's", async (t) => {
+  const named = await world(t, { answer: () => problem(400, "INVALID", { wrong_input: true }), handler: () => assert.fail("refused") });
   const response = await fetch(named.address);
   assert.deepEqual([response.status, (await response.json()).reason], [400, "INVALID"]);
   const odd = await world(t, { options: { amounts: () => ({ tokens: -1 }) }, handler: () => assert.fail("refused") });
-  assert.equal((await fetch(odd.address)).status, 400);
+  assert.equal((await fetch(odd.address)).status, 500);
+  assert.equal((await fetch((await world(t, { answer: () => problem(400, "INVALID") })).address)).status, 500);
   const found = await world(t, { answer: () => problem(401, "UNAUTHENTICATED") });
   assert.equal((await fetch(found.address)).status, 500);
   assert.equal(found.errors[0].name, "Invalid");
@@ -219,7 +220,7 @@ test("a caller that hangs up before a free response pays the hold", async (t) =>
 });
 
 test("float noise is not rounded up", async (t) => {
-  const found = await world(t, { options: { used: () => ({ units: 3.0000000000000004, micros: 3.000001 }) } });
+  const found = await world(t, { options: { amounts: () => ({ micros: 9 }), used: () => ({ units: 3.0000000000000004, micros: 3.000001 }) } });
   await (await fetch(found.address)).text();
   assert.deepEqual(await settled(found), [{ used: { tokens: 3, micros: 4 } }]);
 });

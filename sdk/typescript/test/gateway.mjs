@@ -12,7 +12,8 @@ export function receipt(id, state, more = {}) {
 /** What a gateway answers if all goes well. */
 export function usual({ id, step, body }) {
   const states = { reserve: body?.start ? "STARTED" : "RESERVED", start: "STARTED", settle: "SETTLED", release: "RELEASED" };
-  return [200, receipt(id, states[step] ?? "STARTED")];
+  const reserved = { requests: 1, tokens: 600, ...(body?.amounts?.micros && { micros: body.amounts.micros }) };
+  return [200, receipt(id, states[step] ?? "STARTED", { reserved })];
 }
 
 /** An error as the API has it. */

@@ -18,14 +18,15 @@ UNITS = frozenset({"units", "tokens", "requests", "slots", "micros"})
 
 
 def encode_amounts(field: str, amounts: Mapping[str, object]) -> dict[str, int]:
-    """Amounts to hold. They must be whole."""
-    return _encode(field, amounts, "an amount is a whole number from 0 to 2^64 - 1")
+    """Amounts to hold. A hold of 0 tokens is no hold, and the ledger would refuse it."""
+    return {
+        unit: amount for unit, amount in _encode(field, amounts).items() if (unit, amount) != ("tokens", 0)
+    }
 
 
 def encode_usage(used: Mapping[str, object]) -> dict[str, int]:
-    """Amounts that were used. A fraction is rounded up."""
-    rounded = {unit: _round_up(amount) for unit, amount in used.items()}
-    return _encode("used", rounded, "a usage is a number from 0 to 2^53 - 1, or an int below 2^64")
+    """Amounts that were used."""
+    return _encode("used", used)
 
 
 def _round_up(amount: object) -> object:
@@ -37,7 +38,8 @@ def _round_up(amount: object) -> object:
     return amount
 
 
-def _encode(field: str, amounts: Mapping[str, object], rule: str) -> dict[str, int]:
+def _encode(field: str, amounts: Mapping[str, object]) -> dict[str, int]:
+    """A fraction is rounded up."""
     if "units" in amounts and "tokens" in amounts:
         raise Invalid(f"{field} has both units and tokens, which are the same; keep one", reason="INVALID")
     document = {}
@@ -47,10 +49,11 @@ def _encode(field: str, amounts: Mapping[str, object], rule: str) -> dict[str, i
             raise Invalid(f"{field}.{unit} is an unknown unit; {advice}", reason="INVALID")
         try:
             # Integers of other libraries are exact, too. True is none, and a float may be rounded.
-            number = -1 if isinstance(amount, bool) else operator.index(amount)  # type: ignore[arg-type]
+            number = -1 if isinstance(amount, bool) else operator.index(_round_up(amount))  # type: ignore[arg-type]
         except TypeError:
             number = -1
         if not 0 <= number <= AMOUNT_MAX:
+            rule = "an amount is a number from 0 to 2^53 - 1, or an int below 2^64"
             raise Invalid(f"{field}.{unit} is {amount!r}; {rule}", reason="INVALID")
         document["tokens" if unit == "units" else unit] = number
     return document

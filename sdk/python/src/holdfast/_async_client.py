@@ -3,21 +3,63 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import time
 from collections.abc import Generator, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Callable, TypeVar
 
 import httpx
 
-from ._calls import Deadline, Pause, Receipt, Reply, Request, Step, Steps, cancel, submit
+from ._calls import Deadline, Pause, Receipt, Reply, Request, Send, Step, Steps, cancel, submit
+from ._clock import Clock
 from ._errors import HoldfastError, Unknown
-from ._gateways import Gateways
+from ._gateways import Gateways, parse_urls
 from ._held import Held, insist, is_undecided, log
-from ._http import DEADLINE_S, answer_of, arguments, no_answer, settings
-from ._requests import Clock, Details, Labels, Reserving, checked, read_report, read_rows, report
+from ._http import (
+    DEADLINE_S,
+    NO_CONNECTION,
+    answer_of,
+    arguments,
+    count_line_connections,
+    no_answer,
+    settings,
+)
+from ._reports import Reporting
+from ._requests import Details, Labels, Name, Reserving, checked, encode_subject, read_report, read_rows
 from ._tenants import Balance, change_tier, decode_balance, read_balance
 
 T = TypeVar("T")
+
+
+class _Loop:
+    """What a client has for one event loop of one process. Connections and tasks work in no other."""
+
+    def __init__(self, urls: list[str], settings: dict[str, Any], deadline: float) -> None:
+        self.gateways = Gateways(urls, deadline)
+        self.http = httpx.AsyncClient(**settings)
+        self.ends: set[asyncio.Task[None]] = set()
+        self.probe: asyncio.Task[None] | None = None
+        self._line = asyncio.Semaphore(count_line_connections(settings))
+
+    async def do(self, step: Step) -> Reply:
+        if isinstance(step, Pause):
+            await asyncio.sleep(step.seconds)
+            return None
+        if not step.is_in_line:
+            return await self._send(step)
+        gives_up_at = time.monotonic() + step.timeout
+        async with self._line:
+            return await self._send(step) if time.monotonic() < gives_up_at else NO_CONNECTION
+
+    async def _send(self, step: Send) -> Reply:
+        url = self.gateways.choose(step.request)
+        sent_at = time.monotonic()
+        try:
+            response = await self.http.request(**arguments(url, step))
+        except httpx.RequestError as error:
+            return self.gateways.note(step.request, url, no_answer(error), sent_at)
+        return self.gateways.note(step.request, url, answer_of(response), sent_at)
 
 
 class AsyncClient:
@@ -31,23 +73,34 @@ class AsyncClient:
         deadline: float = DEADLINE_S,
         **options: Any,
     ) -> None:
-        self._gateways = Gateways(url)
-        self._http = httpx.AsyncClient(**settings(self._gateways.urls, key, options))
+        self._urls = parse_urls(url)
+        self._settings = settings(self._urls, key, options)
+        # Wrong options should fail now, and not at the first request.
+        httpx.AsyncClient(**self._settings)
         self._seconds = deadline
         self._clock = Clock()
-        self._ends: set[asyncio.Task[None]] = set()
+        self._loops: dict[tuple[int, asyncio.AbstractEventLoop], _Loop] = {}
+
+    @property
+    def _loop(self) -> _Loop:
+        key = (os.getpid(), asyncio.get_running_loop())
+        if key not in self._loops:
+            for closed in [other for other in list(self._loops) if other[1].is_closed()]:
+                self._loops.pop(closed, None)
+            self._loops[key] = _Loop(self._urls, self._settings, self._seconds)
+        return self._loops[key]
 
     def reserve(
         self,
-        tenant: str | None,
+        tenant: Name | None,
         route: str,
         *,
-        user: str | None = None,
+        user: Name | None = None,
         model: str | None = None,
         region: str | None = None,
         labels: Labels | None = None,
         optional_labels: Labels | None = None,
-        minimum: Mapping[str, int] | None = None,
+        minimum: Mapping[str, float] | None = None,
         start: bool = True,
         operation: str | None = None,
         hold_ttl: float | None = None,
@@ -56,19 +109,22 @@ class AsyncClient:
         id: str | None = None,
         quota: bool = False,
         wait: float | None = None,
-        **amounts: int,
+        **amounts: float,
     ) -> Reserve:
         """As `Client.reserve`, for `async with`. With `await`, the program ends the reservation by itself."""
-        reserving = Reserving(
-            self._clock,
+        subject = encode_subject(
             tenant,
             route,
-            amounts,
             user=user,
             model=model,
             region=region,
             labels=labels,
             optional_labels=optional_labels,
+        )
+        reserving = Reserving(
+            self._clock,
+            subject,
+            amounts,
             minimum=minimum,
             start=start,
             operation=operation,
@@ -92,10 +148,10 @@ class AsyncClient:
 
     async def report(
         self,
-        tenant: str | None,
+        tenant: Name | None,
         route: str,
         *,
-        user: str | None = None,
+        user: Name | None = None,
         model: str | None = None,
         region: str | None = None,
         labels: Labels | None = None,
@@ -105,20 +161,16 @@ class AsyncClient:
         **used: float,
     ) -> Mapping[str, Any]:
         """Reports what was used already. It counts whatever the limits say, and once for each `id`. Returns the receipt."""
-        id = id or self._clock.new_id()
-        request = report(
-            id,
+        subject = encode_subject(
             tenant,
             route,
-            used,
             user=user,
             model=model,
             region=region,
             labels=labels,
             optional_labels=optional_labels,
-            details=details,
         )
-        return await self._submit(request)
+        return await self._run(Reporting(self._clock, subject, used, details, id).steps(self._seconds))
 
     async def usage_rows(self, where: Sequence[str] = (), **parameters: object) -> Mapping[str, Any]:
         """A page of the usage record: `rows`, `more`, and `next` for the parameter `after`.
@@ -133,11 +185,11 @@ class AsyncClient:
         """Sums of the usage record in `lines`, by columns and labels. `parameters` are those of `GET /api/usage/report`."""
         return await self._submit(read_report(by, where, parameters))
 
-    async def balance(self, tenant: str) -> Balance:
+    async def balance(self, tenant: Name) -> Balance:
         """The tenant's tier, and what it has used and has left."""
         return decode_balance(await self._submit(read_balance(tenant)))
 
-    async def set_tier(self, tenant: str, tier: str | None) -> Mapping[str, Any]:
+    async def set_tier(self, tenant: Name, tier: str | None) -> Mapping[str, Any]:
         """Moves the tenant to a tier of the plan, or with None to the default tier. Returns `changed`, and perhaps a `warning`.
 
         It needs an operator's key, and is safe to repeat.
@@ -148,13 +200,15 @@ class AsyncClient:
         """Waits for reservations that the client still ends in the background, and closes the connections."""
         deadline = Deadline(self._seconds)
         # An end that fails begins another one.
-        while self._ends and deadline.left > 0:
-            await asyncio.wait(self._ends, timeout=deadline.left)
-        for task in self._ends:
+        while self._loop.ends and deadline.left > 0:
+            await asyncio.wait(self._loop.ends, timeout=deadline.left)
+        for task in self._loop.ends:
             id = task.get_name()
             log.warning("the client was closed while a reservation may still hold its amounts: %s", id)
             task.cancel()
-        await self._http.aclose()
+        if self._loop.probe is not None:
+            self._loop.probe.cancel()
+        await self._loop.http.aclose()
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -162,14 +216,19 @@ class AsyncClient:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
+    def _log_uncounted(self, what: str, error: HoldfastError) -> None:
+        """The circuit breaker logs an outage once, for all its requests."""
+        if not self._loop.gateways.breaker.is_open:
+            log.warning("%s passes without a reservation: %s", what, error)
+
     def _end_later(self, id: str, end: Callable[[], Steps[Any]]) -> None:
         self._begin(self._run(insist(id, end)), id)
 
     def _begin(self, work: Any, id: str) -> asyncio.Task[None]:
         """Runs an end in a task of its own, which goes on if the caller is cancelled."""
         task: asyncio.Task[None] = asyncio.create_task(work, name=id)
-        self._ends.add(task)
-        task.add_done_callback(self._ends.discard)
+        self._loop.ends.add(task)
+        task.add_done_callback(self._loop.ends.discard)
         return task
 
     async def _submit(self, request: Request) -> Receipt:
@@ -182,18 +241,7 @@ class AsyncClient:
                 step = steps.send(reply)
             except StopIteration as done:
                 return done.value  # type: ignore[no-any-return]
-            reply = await self._do(step)
-
-    async def _do(self, step: Step) -> Reply:
-        if isinstance(step, Pause):
-            await asyncio.sleep(step.seconds)
-            return None
-        url = self._gateways.choose(step.request)
-        try:
-            response = await self._http.request(**arguments(url, step))
-        except httpx.RequestError as error:
-            return self._gateways.note(step.request, url, no_answer(error))
-        return self._gateways.note(step.request, url, answer_of(response))
+            reply = await self._loop.do(step)
 
 
 class Reserve:
@@ -209,14 +257,25 @@ class Reserve:
 
     async def _send(self) -> AsyncReservation:
         client, reserving = self._client, self._reserving
+        loop = client._loop
+        breaker = loop.gateways.breaker
         try:
-            receipt = await client._run(reserving.steps(Deadline(client._seconds)))
+            receipt = await client._run(reserving.steps(Deadline(client._seconds), breaker))
         except BaseException as error:
             is_over = isinstance(error, HoldfastError) and not isinstance(error, Unknown)
             if not is_over and not reserving.is_chosen:
                 client._end_later(reserving.id, lambda: reserving.give_up(client._seconds))
+            if not breaker.allows_attempts and (loop.probe is None or loop.probe.done()):
+                loop.probe = asyncio.create_task(client._run(breaker.probe()))
             raise
-        return AsyncReservation(client, receipt, client._seconds, is_repeated=reserving.is_repeated)
+        reservation = AsyncReservation(client, receipt, client._seconds, is_repeated=reserving.is_repeated)
+        reservation._subject = reserving.subject
+        return reservation
+
+    def _make_urgent(self) -> Reserve:
+        """For a reserve that a service's caller waits for."""
+        self._reserving.is_urgent = True
+        return self
 
     async def __aenter__(self) -> AsyncReservation:
         self._reservation = await self._send()
@@ -238,7 +297,7 @@ class AsyncReservation(Held):
     def __init__(
         self, client: AsyncClient, receipt: Receipt, seconds: float, *, is_repeated: bool = False
     ) -> None:
-        super().__init__(receipt, seconds, is_repeated=is_repeated)
+        super().__init__(client, receipt, seconds, is_repeated=is_repeated)
         self._client = client
         self._renewal: asyncio.Task[None] | None = None
 
@@ -277,7 +336,7 @@ class AsyncReservation(Held):
         return self
 
     def _renew_from_now(self) -> None:
-        self._renewal = asyncio.create_task(self._client._run(self._keep(self._client._clock)))
+        self._renewal = asyncio.create_task(self._client._run(self._keep()))
 
     async def __aexit__(
         self,

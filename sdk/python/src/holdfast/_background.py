@@ -48,12 +48,17 @@ class Background:
             if not job.go_on(None):
                 return
             self._jobs[key] = job
-            # After a fork, the thread is not alive.
-            if self._thread is None or not self._thread.is_alive():
+            if self._thread is None:
                 self._thread = threading.Thread(target=self._run, name="holdfast", daemon=True)
                 self._thread.start()
             elif job.due < self._wakes_at:
                 self._changed.notify()
+
+    def put_once(self, key: Key, steps: Steps[None]) -> None:
+        """Runs these steps, unless the key has some."""
+        with self._changed:
+            if key not in self._jobs:
+                self.put(key, steps)
 
     def drop(self, key: Key) -> None:
         """Forgets the steps of the key."""

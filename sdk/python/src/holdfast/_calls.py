@@ -10,11 +10,11 @@ import email.utils
 import json
 import random
 import time
-from collections.abc import Generator, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Generator, Mapping
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal, TypeVar, Union
 
-from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
+from ._errors import OVERLOADED, HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
 from ._wait import OUTAGE_PAUSE_S, Wait
 
 Receipt = dict[str, Any]
@@ -46,7 +46,7 @@ PROXY_STATUSES = frozenset({408, 425, 429})
 class Request:
     """A request. Its content is the same in each attempt, so that the ledger recognizes it."""
 
-    kind: Literal["reserve", "change", "read"]
+    kind: Literal["reserve", "change", "read", "probe"]
     id: str
     method: str
     path: str
@@ -55,6 +55,18 @@ class Request:
     """The body without `details`, if it has some. A gateway of an earlier release gets this one."""
     answer_has: str = "id"
     """A member by which the gateway's answer differs from the page of a proxy."""
+    subject: Mapping[str, str] = field(default_factory=dict)
+    """Members by which an answer belongs to this request, if it does not have its `id`."""
+
+    def is_answered_by(self, document: Mapping[str, Any]) -> bool:
+        """False for the page of a proxy, and for the answer to another request."""
+        if self.answer_has not in document:
+            return False
+        if self.id and document["id"] == self.id:
+            return True
+        if self.id and not self.subject:
+            return False
+        return all(document.get(name, value) == value for name, value in self.subject.items())
 
 
 @dataclass(frozen=True)
@@ -63,6 +75,8 @@ class Send:
 
     request: Request
     timeout: float
+    is_in_line: bool = False
+    """Whether the request waits for a limit. Such requests may use only a part of the connections."""
 
 
 @dataclass(frozen=True)
@@ -80,6 +94,16 @@ class Answer:
     headers: Mapping[str, str]
     body: bytes
 
+    @property
+    def is_overload(self) -> bool:
+        """Whether the gateway or the ledger is up, but too busy for this request."""
+        return self.status == 503 and _object(self.body).get("reason") == OVERLOADED
+
+    @property
+    def is_by_shard(self) -> bool:
+        """Whether an emergency shard has answered in place of the ledger."""
+        return "x-holdfast-shard" in self.headers
+
 
 @dataclass(frozen=True)
 class NoAnswer:
@@ -87,6 +111,8 @@ class NoAnswer:
 
     why: str
     was_sent: bool
+    is_overload: bool = False
+    """Whether this client had no free connection."""
 
 
 Step = Union[Send, Pause]
@@ -100,6 +126,7 @@ class Deadline:
 
     def __init__(self, seconds: float) -> None:
         self.attempt = seconds * ATTEMPT_SHARE
+        self.allows_retries: Callable[[], bool] = lambda: True
         self._seconds = seconds
         self.restart()
 
@@ -122,7 +149,8 @@ def submit(request: Request, deadline: Deadline, wait: Wait | None = None) -> St
     unanswered = False
     pause = PAUSE_FIRST_S
     while True:
-        reply = yield Send(_with_wait(request, wait), max(min(deadline.attempt, deadline.left), 0.001))
+        timeout = max(min(deadline.attempt, deadline.left), 0.001)
+        reply = yield Send(_with_wait(request, wait), timeout, wait is not None and wait.place is not None)
         outcome = _judge(request, reply)
         if not isinstance(outcome, HoldfastError):
             return outcome
@@ -153,7 +181,8 @@ def submit(request: Request, deadline: Deadline, wait: Wait | None = None) -> St
         seconds = max(seconds, pause * random.uniform(0.5, 1))
         pause = min(pause * 2, PAUSE_MAX_S)
         # An attempt that the deadline cuts off would make a certain outcome unknown.
-        if seconds + (0 if unanswered else deadline.attempt) >= deadline.left:
+        is_over = seconds + (0 if unanswered else deadline.attempt) >= deadline.left
+        if is_over or not deadline.allows_retries():
             raise _unknown(str(outcome), outcome) if unanswered else _as(Unavailable, str(outcome), outcome)
         yield Pause(seconds)
 
@@ -230,15 +259,12 @@ def _judge(request: Request, reply: Reply) -> Receipt | HoldfastError:
         reply = reply or NoAnswer("nothing was sent", was_sent=False)
         if reply.was_sent:
             return Unknown(reply.why, id=id)
-        return Unavailable(reply.why, id=id, reason="UNREACHABLE")
+        return Unavailable(reply.why, id=id, reason=OVERLOADED if reply.is_overload else "UNREACHABLE")
     document = _object(reply.body)
     if reply.status in range(200, 300):
-        # A proxy may answer with a page of its own.
-        return (
-            document
-            if request.answer_has in document
-            else Unknown("the answer is not a receipt", id=id, status=reply.status)
-        )
+        if request.is_answered_by(document):
+            return document
+        return Unknown("the answer is not a receipt for this request", id=id, status=reply.status)
     if document.get("journaled") is True:
         # The gateway has stored the settlement, and sends it when the ledger is back.
         return {
@@ -281,14 +307,14 @@ def _retry_after(document: Mapping[str, Any], headers: Mapping[str, str]) -> flo
     text = headers.get("retry-after", "")
     if text.isdecimal():
         return float(text)
-    at = date(text)
+    at = _parse_date(text)
     return None if at is None else max(at - time.time(), 0.0)
 
 
-def date(header: str | None) -> float | None:
+def _parse_date(header: str) -> float | None:
     """The Unix time of a date in a header."""
     try:
-        return email.utils.parsedate_to_datetime(header or "").timestamp()
+        return email.utils.parsedate_to_datetime(header).timestamp()
     except (TypeError, ValueError):
         return None
 

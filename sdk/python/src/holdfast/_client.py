@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import threading
 import time
 from collections.abc import Mapping, Sequence
 from types import TracebackType
@@ -10,19 +12,61 @@ from typing import Any, Callable, TypeVar
 import httpx
 
 from ._background import Background
-from ._calls import Deadline, Pause, Receipt, Reply, Request, Step, Steps, cancel, submit
+from ._calls import Deadline, Pause, Receipt, Reply, Request, Send, Step, Steps, cancel, submit
+from ._clock import Clock
 from ._errors import HoldfastError, Unknown
-from ._gateways import Gateways
+from ._gateways import Gateways, parse_urls
 from ._held import Held, insist, is_undecided, log
-from ._http import DEADLINE_S, answer_of, arguments, no_answer, settings
-from ._requests import Clock, Details, Labels, Reserving, checked, read_report, read_rows, report
+from ._http import (
+    DEADLINE_S,
+    NO_CONNECTION,
+    answer_of,
+    arguments,
+    count_line_connections,
+    no_answer,
+    settings,
+)
+from ._reports import Reporting
+from ._requests import Details, Labels, Name, Reserving, checked, encode_subject, read_report, read_rows
 from ._tenants import Balance, change_tier, decode_balance, read_balance
 
 T = TypeVar("T")
 
 
+class _Process:
+    """What a client has for one process. A forked process that shared a connection would read the other's answers."""
+
+    def __init__(self, urls: list[str], settings: dict[str, Any], deadline: float) -> None:
+        self.gateways = Gateways(urls, deadline)
+        self.http = httpx.Client(**settings)
+        self.background = Background(self.do)
+        self._line = threading.Semaphore(count_line_connections(settings))
+
+    def do(self, step: Step) -> Reply:
+        if isinstance(step, Pause):
+            time.sleep(step.seconds)
+            return None
+        if not step.is_in_line:
+            return self._send(step)
+        if not self._line.acquire(timeout=step.timeout):
+            return NO_CONNECTION
+        try:
+            return self._send(step)
+        finally:
+            self._line.release()
+
+    def _send(self, step: Send) -> Reply:
+        url = self.gateways.choose(step.request)
+        sent_at = time.monotonic()
+        try:
+            response = self.http.request(**arguments(url, step))
+        except httpx.RequestError as error:
+            return self.gateways.note(step.request, url, no_answer(error), sent_at)
+        return self.gateways.note(step.request, url, answer_of(response), sent_at)
+
+
 class Client:
-    """Reserves, starts and settles capacity at a gateway. Threads may share it.
+    """Reserves, starts and settles capacity at a gateway. Threads may share it, and it survives a fork.
 
     `url` is the gateway's address, or a list of several. `key` comes from `holdfast key create`.
     By default they are the variables HOLDFAST_URL and HOLDFAST_API_KEY. `deadline` is the time
@@ -37,23 +81,30 @@ class Client:
         deadline: float = DEADLINE_S,
         **options: Any,
     ) -> None:
-        self._gateways = Gateways(url)
-        self._http = httpx.Client(**settings(self._gateways.urls, key, options))
+        self._urls = parse_urls(url)
+        self._settings = settings(self._urls, key, options)
         self._seconds = deadline
         self._clock = Clock()
-        self._background = Background(self._do)
+        self._processes = {os.getpid(): _Process(self._urls, self._settings, deadline)}
+
+    @property
+    def _process(self) -> _Process:
+        pid = os.getpid()
+        return self._processes.get(pid) or self._processes.setdefault(
+            pid, _Process(self._urls, self._settings, self._seconds)
+        )
 
     def reserve(
         self,
-        tenant: str | None,
+        tenant: Name | None,
         route: str,
         *,
-        user: str | None = None,
+        user: Name | None = None,
         model: str | None = None,
         region: str | None = None,
         labels: Labels | None = None,
         optional_labels: Labels | None = None,
-        minimum: Mapping[str, int] | None = None,
+        minimum: Mapping[str, float] | None = None,
         start: bool = True,
         operation: str | None = None,
         hold_ttl: float | None = None,
@@ -62,7 +113,7 @@ class Client:
         id: str | None = None,
         quota: bool = False,
         wait: float | None = None,
-        **amounts: int,
+        **amounts: float,
     ) -> Reservation:
         """Reserves the amounts on every limit that applies, or on none, for work that begins at once.
 
@@ -70,7 +121,7 @@ class Client:
 
         - `tenant` may be None if the client's key belongs to a tenant.
         - `amounts` are `tokens`, `micros` (money in millionths), `requests` and `slots`. The last two are 1 unless given.
-          `units` is another name for `tokens`, for a plan that has its own `unit_name`.
+          A fraction is rounded up. `units` is another name for `tokens`, for a plan that has its own `unit_name`.
         - `labels` are those that the plan declares, such as `{"run": "r1"}`. A label whose value is None is left out.
         - `optional_labels` are for code that does not know the plan: those that the plan does not take from you have no effect.
         - `minimum` accepts less: `reservation.reserved` says how much was granted.
@@ -82,16 +133,19 @@ class Client:
         - `quota` adds to the receipt what the tenant, the user and the labels have left.
         - `wait` is how many seconds the request may wait for a limit with `wait_max`. It cannot be used with `id`.
         """
-        reserving = Reserving(
-            self._clock,
+        subject = encode_subject(
             tenant,
             route,
-            amounts,
             user=user,
             model=model,
             region=region,
             labels=labels,
             optional_labels=optional_labels,
+        )
+        reserving = Reserving(
+            self._clock,
+            subject,
+            amounts,
             minimum=minimum,
             start=start,
             operation=operation,
@@ -102,14 +156,19 @@ class Client:
             quota=quota,
             wait=wait,
         )
+        breaker = self._process.gateways.breaker
         try:
-            receipt = self._run(reserving.steps(Deadline(self._seconds)))
+            receipt = self._run(reserving.steps(Deadline(self._seconds), breaker))
         except BaseException as error:
             is_over = isinstance(error, HoldfastError) and not isinstance(error, Unknown)
             if not is_over and not reserving.is_chosen:
                 self._end_later(reserving.id, lambda: reserving.give_up(self._seconds))
+            if not breaker.allows_attempts:
+                self._process.background.put_once(("probe", ""), breaker.probe())
             raise
-        return Reservation(self, receipt, self._seconds, is_repeated=reserving.is_repeated)
+        reservation = Reservation(self, receipt, self._seconds, is_repeated=reserving.is_repeated)
+        reservation._subject = subject
+        return reservation
 
     def get(self, id: str) -> Reservation:
         """The reservation with this id, for example to go on with the work of another process."""
@@ -122,10 +181,10 @@ class Client:
 
     def report(
         self,
-        tenant: str | None,
+        tenant: Name | None,
         route: str,
         *,
-        user: str | None = None,
+        user: Name | None = None,
         model: str | None = None,
         region: str | None = None,
         labels: Labels | None = None,
@@ -135,20 +194,16 @@ class Client:
         **used: float,
     ) -> Mapping[str, Any]:
         """Reports what was used already. It counts whatever the limits say, and once for each `id`. Returns the receipt."""
-        id = id or self._clock.new_id()
-        request = report(
-            id,
+        subject = encode_subject(
             tenant,
             route,
-            used,
             user=user,
             model=model,
             region=region,
             labels=labels,
             optional_labels=optional_labels,
-            details=details,
         )
-        return self._submit(request)
+        return self._run(Reporting(self._clock, subject, used, details, id).steps(self._seconds))
 
     def usage_rows(self, where: Sequence[str] = (), **parameters: object) -> Mapping[str, Any]:
         """A page of the usage record: `rows`, `more`, and `next` for the parameter `after`.
@@ -163,11 +218,11 @@ class Client:
         """Sums of the usage record in `lines`, by columns and labels. `parameters` are those of `GET /api/usage/report`."""
         return self._submit(read_report(by, where, parameters))
 
-    def balance(self, tenant: str) -> Balance:
+    def balance(self, tenant: Name) -> Balance:
         """The tenant's tier, and what it has used and has left."""
         return decode_balance(self._submit(read_balance(tenant)))
 
-    def set_tier(self, tenant: str, tier: str | None) -> Mapping[str, Any]:
+    def set_tier(self, tenant: Name, tier: str | None) -> Mapping[str, Any]:
         """Moves the tenant to a tier of the plan, or with None to the default tier. Returns `changed`, and perhaps a `warning`.
 
         It needs an operator's key, and is safe to repeat.
@@ -176,9 +231,9 @@ class Client:
 
     def close(self) -> None:
         """Waits for reservations that the client still ends in the background, and closes the connections."""
-        for _, id in self._background.finish(self._seconds):
+        for _, id in self._process.background.finish(self._seconds):
             log.warning("the client was closed while a reservation may still hold its amounts: %s", id)
-        self._http.close()
+        self._process.http.close()
 
     def __enter__(self) -> Client:
         return self
@@ -187,7 +242,7 @@ class Client:
         self.close()
 
     def _end_later(self, id: str, end: Callable[[], Steps[Any]]) -> None:
-        self._background.put(("end", id), insist(id, end))
+        self._process.background.put(("end", id), insist(id, end))
 
     def _submit(self, request: Request) -> Receipt:
         return self._run(submit(request, Deadline(self._seconds)))
@@ -199,18 +254,7 @@ class Client:
                 step = steps.send(reply)
             except StopIteration as done:
                 return done.value  # type: ignore[no-any-return]
-            reply = self._do(step)
-
-    def _do(self, step: Step) -> Reply:
-        if isinstance(step, Pause):
-            time.sleep(step.seconds)
-            return None
-        url = self._gateways.choose(step.request)
-        try:
-            response = self._http.request(**arguments(url, step))
-        except httpx.RequestError as error:
-            return self._gateways.note(step.request, url, no_answer(error))
-        return self._gateways.note(step.request, url, answer_of(response))
+            reply = self._process.do(step)
 
 
 class Reservation(Held):
@@ -219,7 +263,7 @@ class Reservation(Held):
     def __init__(
         self, client: Client, receipt: Receipt, seconds: float, *, is_repeated: bool = False
     ) -> None:
-        super().__init__(receipt, seconds, is_repeated=is_repeated)
+        super().__init__(client, receipt, seconds, is_repeated=is_repeated)
         self._client = client
         self._is_renewed = False
 
@@ -256,7 +300,7 @@ class Reservation(Held):
 
     def _renew_from_now(self) -> None:
         self._is_renewed = True
-        self._client._background.put(("renewal", self.id), self._keep(self._client._clock))
+        self._client._process.background.put(("renewal", self.id), self._keep())
 
     def __exit__(
         self,
@@ -265,7 +309,7 @@ class Reservation(Held):
         traceback: TracebackType | None,
     ) -> None:
         self._is_renewed = False
-        self._client._background.drop(("renewal", self.id))
+        self._client._process.background.drop(("renewal", self.id))
         # After an end without an outcome, the program has waited long enough.
         if self._end is None:
             try:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+OVERLOADED = "OVERLOADED"
+
 
 class HoldfastError(Exception):
     """A call failed. The four kinds differ in what may have happened in the ledger, so handle each one."""
@@ -105,5 +107,11 @@ def is_outage(error: HoldfastError) -> bool:
 
 
 def may_fail_open(error: HoldfastError) -> bool:
-    """Whether `open=True` lets the request pass. One that has waited is known to be over a limit."""
-    return is_outage(error) and not error.has_waited
+    """Whether `open=True` lets the request pass. One that has waited is over a limit, and a flood must not buy free requests."""
+    is_flood = error.reason == OVERLOADED and (error.status is None or "share" in error.problem)
+    return is_outage(error) and not error.has_waited and not is_flood
+
+
+def is_for_caller(error: HoldfastError) -> bool:
+    """Whether a service's caller should learn of it. Any other error is the service's own mistake."""
+    return not isinstance(error, Invalid) or error.problem.get("wrong_input") is True

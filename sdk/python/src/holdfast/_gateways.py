@@ -6,6 +6,7 @@ import os
 import threading
 from collections.abc import Sequence
 
+from ._breaker import Breaker
 from ._calls import Answer, NoAnswer, Request
 from ._errors import Invalid
 from ._requests import base_of
@@ -14,15 +15,22 @@ HOMES_MAX = 10_000
 """How many reservations on emergency shards the client remembers the gateway of."""
 
 
+def parse_urls(urls: str | Sequence[str] | None) -> list[str]:
+    """The addresses of a client."""
+    given = urls or os.environ.get("HOLDFAST_URL") or "http://127.0.0.1:8080"
+    parts = given.split(",") if isinstance(given, str) else given
+    bases = list(dict.fromkeys(base_of(url.strip()) for url in parts if url.strip()))
+    if not bases:
+        raise Invalid("the gateway's address is missing")
+    return bases
+
+
 class Gateways:
     """The gateways of a client. Threads may share it."""
 
-    def __init__(self, urls: str | Sequence[str] | None) -> None:
-        given = urls or os.environ.get("HOLDFAST_URL") or "http://127.0.0.1:8080"
-        parts = given.split(",") if isinstance(given, str) else given
-        self.urls = list(dict.fromkeys(base_of(url.strip()) for url in parts if url.strip()))
-        if not self.urls:
-            raise Invalid("the gateway's address is missing")
+    def __init__(self, urls: list[str], deadline: float) -> None:
+        self.urls = urls
+        self.breaker = Breaker(len(urls), deadline)
         self._current = self.urls[0]
         self._homes: dict[str, tuple[str, bool]] = {}
         """The gateway whose shard has admitted a reservation, and whether it has failed to answer the last attempt."""
@@ -34,8 +42,9 @@ class Gateways:
             home, is_away = self._homes.get(request.id, (self._current, False))
             return self._current if is_away else home
 
-    def note(self, request: Request, url: str, reply: Answer | NoAnswer) -> Answer | NoAnswer:
+    def note(self, request: Request, url: str, reply: Answer | NoAnswer, sent_at: float) -> Answer | NoAnswer:
         """Learns from the reply to an attempt, and returns what the call should make of it."""
+        self.breaker.note(request, url, reply, sent_at)
         if len(self.urls) == 1:
             return reply
         has_failed = isinstance(reply, NoAnswer) or reply.status >= 500
@@ -45,7 +54,7 @@ class Gateways:
             home = self._homes.get(request.id, (None, False))[0]
             if isinstance(reply, Answer) and reply.status == 200:
                 self._homes.pop(request.id, None)
-                if "x-holdfast-shard" in reply.headers:
+                if reply.is_by_shard:
                     self._homes[request.id] = (url, False)
                 if len(self._homes) > HOMES_MAX:
                     del self._homes[next(iter(self._homes))]

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import functools
 import logging
 import time
 from collections.abc import Mapping
-from typing import Any, Callable
+from typing import Any, Callable, Protocol
 
 from ._amounts import encode_usage
 from ._calls import ENDED, NOTHING, Deadline, Pause, Receipt, Request, Steps, cancel, post, submit
+from ._clock import Clock
 from ._errors import HoldfastError, Invalid, Unavailable, Unknown
-from ._requests import Clock, Details, details_of, milliseconds, start_of
+from ._reports import Reporting
+from ._requests import Details, details_of, milliseconds, start_of
 
 log = logging.getLogger("holdfast")
 
@@ -26,10 +29,25 @@ COUNTED_BY_THEMSELVES = frozenset({"requests", "slots"})
 """Units whose usage is known without a report."""
 
 
+class Owner(Protocol):
+    """What a reservation needs of its client."""
+
+    _clock: Clock
+
+    def _end_later(self, id: str, end: Callable[[], Steps[Any]]) -> None: ...
+
+
 class Held:
     """What `Reservation` and `AsyncReservation` share."""
 
-    def __init__(self, receipt: Receipt, seconds: float, *, is_repeated: bool = False) -> None:
+    def __init__(self, owner: Owner, receipt: Receipt, seconds: float, *, is_repeated: bool = False) -> None:
+        self._owner = owner
+        self._subject: Mapping[str, object] | None = None
+        """What a report needs. None if another client has reserved."""
+        self._unheld: dict[str, int] = {}
+        """Usage of units that are not held. The ledger refuses it in a settlement, so it follows as a report."""
+        self._unheld_details: Details | None = None
+        self._reported: dict[str, int] = {}
         self._receipt = receipt
         self._seconds = seconds
         self._end: Request | None = None
@@ -85,7 +103,7 @@ class Held:
     def used_units(self) -> int | None:
         """How much of the plan's own unit was booked. None until the reservation is settled."""
         actual = self._receipt.get("actual")
-        return None if actual is None else int(actual.get("tokens", 0))
+        return None if actual is None else int(actual.get("tokens", self._reported.get("tokens", 0)))
 
     @property
     def has_ended(self) -> bool:
@@ -124,8 +142,60 @@ class Held:
     def _settle(
         self, used: Mapping[str, object], estimated: bool, details: Details | None = None
     ) -> Steps[None]:
-        document = {"used": encode_usage(used), "estimated": estimated or None}
-        return self._described(self._finish, "settle", document, details)
+        return self._book(
+            self._finish, "settle", encode_usage(used), {"estimated": estimated or None}, details
+        )
+
+    def _book(
+        self,
+        send: Callable[[Request], Steps[None]],
+        step: str,
+        used: dict[str, int],
+        members: Mapping[str, object],
+        details: Details | None,
+    ) -> Steps[None]:
+        """Books the held units with a step of the reservation, and the others as a report."""
+        units = [unit for unit in ("tokens", "micros") if used.get(unit) and unit not in self.reserved]
+        self._unheld = {unit: used.pop(unit) for unit in units if self._subject is not None}
+        document = {"used": used, **members}
+        if "tokens" in self._unheld:
+            # The details describe the tokens.
+            self._unheld_details = details_of(details) or self._details
+            yield from send(post(self.id, step, document))
+        else:
+            yield from self._described(send, step, document, details)
+        yield from self._report_unheld()
+
+    def _report_unheld(self) -> Steps[None]:
+        """Reports what no earlier call has reported. Without an outcome, the client goes on in the background."""
+        more = {unit: amount - self._reported.get(unit, 0) for unit, amount in self._unheld.items()}
+        more = {unit: amount for unit, amount in more.items() if amount > 0}
+        if not more or self._subject is None:
+            return
+        self._reported.update({unit: self._unheld[unit] for unit in more})
+        _warn_of_unheld(" and ".join(more))
+        report = Reporting(self._owner._clock, self._subject, {**more, "requests": 0}, self._unheld_details)
+        is_over = False
+        try:
+            if not self._receipt.get("journaled"):
+                yield from self._submit_report(report)
+                is_over = True
+        except HoldfastError as error:
+            is_over = not is_undecided(error)
+            if is_over:
+                raise
+        finally:
+            if not is_over:
+                self._owner._end_later(report.id, lambda: self._submit_report(report))
+
+    def _submit_report(self, report: Reporting) -> Steps[None]:
+        try:
+            yield from report.steps(self._seconds)
+        except Invalid as error:
+            if not report.drop_details():
+                raise
+            log.warning("the reservation %s is booked without its details: %s", self.id, error)
+            yield from report.steps(self._seconds)
 
     def _described(
         self,
@@ -146,6 +216,7 @@ class Held:
             yield from send(post(self.id, step, document))
 
     def _release(self) -> Steps[None]:
+        self._unheld = {}
         if self.state == "RESERVED":
             return self._finish(post(self.id, "release", {}))
         return self._finish(post(self.id, "settle", {"used": NOTHING}))
@@ -156,8 +227,7 @@ class Held:
     def _correct(
         self, used: Mapping[str, object], reason: str | None, details: Details | None
     ) -> Steps[None]:
-        document = {"used": encode_usage(used), "reason": reason}
-        return self._described(self._submit, "correct", document, details)
+        return self._book(self._submit, "correct", encode_usage(used), {"reason": reason}, details)
 
     def _finish(self, end: Request) -> Steps[None]:
         # If its outcome stays unknown, only the same end may be repeated.
@@ -176,6 +246,7 @@ class Held:
             return
         if self._end is not None:
             yield from self._submit(self._end)
+            yield from self._report_unheld()
         elif self.state == "RESERVED" and self._may_be_started:
             # The start has no outcome, so its work did not begin.
             self._receipt = {**self._receipt, **(yield from cancel(self.id, self._seconds))}
@@ -186,17 +257,29 @@ class Held:
                 # Another program has started or ended it, and it stays with that program.
                 if error.reason != "WRONG_STATE":
                     raise
-        elif self._used is not None:
-            yield from self._settle(self._used, estimated=False)
         else:
-            yield from self._settle({}, estimated=not COUNTED_BY_THEMSELVES.issuperset(self.reserved))
+            yield from self._settle_as_left()
 
-    def _keep(self, clock: Clock) -> Steps[None]:
+    def _settle_as_left(self) -> Steps[None]:
+        """Books the noted usage. Without one, or if it is refused, the hold counts, so that the slot is free in any case."""
+        if self._used is not None:
+            try:
+                return (yield from self._settle(self._used, estimated=False))
+            except Invalid as error:
+                if error.reason != "INVALID" or self.has_ended:
+                    raise
+                log.warning(
+                    "the usage of the reservation %s is refused, so its hold counts: %s", self.id, error
+                )
+                self._used = None
+        yield from self._settle({}, estimated=not COUNTED_BY_THEMSELVES.issuperset(self.reserved))
+
+    def _keep(self) -> Steps[None]:
         """Renews the reservation for as long as its work lasts."""
         ends_at = self._receipt.get("expires_at_ms", 0) / 1000
         began = (self._receipt.get("started_at_ms") or self._receipt.get("reserved_at_ms") or 0) / 1000
         # Another process may have renewed it for hours. The clock is only about right.
-        seconds = min(ends_at - began, max(ends_at - clock.now(), RENEWED_FOR_MIN_S))
+        seconds = min(ends_at - began, max(ends_at - self._owner._clock.now(), RENEWED_FOR_MIN_S))
         while seconds > 0:
             yield Pause(seconds * RENEW_SHARE)
             if self.has_ended or self._end is not None:
@@ -213,6 +296,14 @@ class Held:
                 if not self.has_ended and self._end is None:
                     log.warning("the reservation %s cannot be renewed any more: %s", self.id, error)
                 return
+
+
+@functools.cache
+def _warn_of_unheld(units: str) -> None:
+    """Warns once."""
+    log.warning(
+        "usage of %s is booked without a hold; limits on a unit refuse only requests that hold it", units
+    )
 
 
 def is_undecided(error: HoldfastError) -> bool:

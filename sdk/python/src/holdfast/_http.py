@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import ssl
 from typing import Any
@@ -15,6 +16,11 @@ DEADLINE_S = 15.0
 """A leader that dies is replaced within seconds. The rest is for calls that wait for the new one."""
 
 CONNECTIONS_MAX = 100
+
+LINE_SHARE = 0.25
+"""The part of the connections that requests in a limit's line may use. The rest is for other tenants, and for settlements."""
+
+NO_CONNECTION = NoAnswer("too many requests of this client wait in line", was_sent=False, is_overload=True)
 
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
 
@@ -37,6 +43,11 @@ def settings(urls: list[str], key: str | None, options: dict[str, Any]) -> dict[
     return {**given, "headers": headers}
 
 
+def count_line_connections(settings: dict[str, Any]) -> int:
+    """How many requests in line may be sent at once."""
+    return math.ceil((settings["limits"].max_connections or CONNECTIONS_MAX) * LINE_SHARE)
+
+
 def arguments(url: str, send: Send) -> dict[str, Any]:
     """The arguments of one request."""
     request = send.request
@@ -56,4 +67,6 @@ def answer_of(response: httpx.Response) -> Answer:
 def no_answer(error: httpx.RequestError) -> NoAnswer:
     """Why there is none."""
     why = f"no answer from the gateway: {str(error) or type(error).__name__}"
-    return NoAnswer(why, was_sent=not isinstance(error, NOT_SENT))
+    return NoAnswer(
+        why, was_sent=not isinstance(error, NOT_SENT), is_overload=isinstance(error, httpx.PoolTimeout)
+    )

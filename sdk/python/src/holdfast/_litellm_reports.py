@@ -5,15 +5,16 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import time
-from collections.abc import Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from datetime import datetime, timezone
 from typing import Any
 
 from ._async_client import AsyncClient
-from ._errors import HoldfastError
+from ._clock import ulid
+from ._errors import HoldfastError, Unknown
 from ._held import INSIST_PAUSE_S, INSIST_S, is_undecided, log
 from ._litellm_details import TEXT_BYTES_MAX
-from ._requests import ulid
+from ._requests import Name
 
 RECENT_MAX = 100_000
 
@@ -82,15 +83,20 @@ def job_of(report: Mapping[str, Any]) -> str:
     return id if len(id.encode()) <= TEXT_BYTES_MAX else hashlib.sha256(id.encode()).hexdigest()
 
 
-async def book(client: AsyncClient, tenant: str, route: str, **report: Any) -> None:
+async def book(
+    client: AsyncClient, tenant: Name, route: str, make_id: Callable[[], str] | None = None, **report: Any
+) -> None:
     """Reports usage, and insists while the gateway cannot book it. `report` has the arguments of `AsyncClient.report`."""
-    report.setdefault("id", client._clock.new_id())
+    kept_id = None
     until = time.monotonic() + INSIST_S
     while True:
         try:
-            await client.report(tenant, route, **report)
+            await client.report(tenant, route, id=kept_id or (make_id() if make_id else None), **report)
         except HoldfastError as error:
-            if is_undecided(error) and time.monotonic() < until:
+            if isinstance(error, Unknown):
+                kept_id = error.id
+            has_wrong_time = kept_id is None and client._clock.learn_from_refusal(error)
+            if (is_undecided(error) or has_wrong_time) and time.monotonic() < until:
                 await asyncio.sleep(INSIST_PAUSE_S)
                 continue
             # A conflict: another process has booked the same job.
@@ -100,17 +106,18 @@ async def book(client: AsyncClient, tenant: str, route: str, **report: Any) -> N
         return
 
 
-async def book_job(client: AsyncClient, tenant: str, route: str, made_at: object, **report: Any) -> None:
+async def book_job(client: AsyncClient, tenant: Name, route: str, made_at: object, **report: Any) -> None:
     """As `book`, unless another process has booked the job, also before a restart. `made_at` is the Unix time of the job."""
     job = report["details"]["provider_id"]
     if await _is_recorded(client, tenant, job, made_at):
         return
-    at = client._clock.now() // SAME_ID_S * SAME_ID_S
-    report["id"] = ulid(at, hashlib.sha256(f"{tenant}\n{job}".encode()).digest()[:10])
-    await book(client, tenant, route, **report)
+    digest = hashlib.sha256(f"{tenant}\n{job}".encode()).digest()[:10]
+    await book(
+        client, tenant, route, lambda: ulid(client._clock.now() // SAME_ID_S * SAME_ID_S, digest), **report
+    )
 
 
-async def _is_recorded(client: AsyncClient, tenant: str, job: str, made_at: object) -> bool:
+async def _is_recorded(client: AsyncClient, tenant: Name, job: str, made_at: object) -> bool:
     asked: dict[str, Any] = {"tenant": tenant, "provider_id": job, "kind": ["report", "correction"]}
     if isinstance(made_at, (int, float)) and 0 < made_at < time.time():
         asked["from_"] = datetime.fromtimestamp(made_at, timezone.utc).date().isoformat()

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import time
 from collections.abc import Mapping, Sequence
-from typing import Any, Optional
+from typing import Any, Optional, Union
 from urllib.parse import urlencode, urlsplit
+from uuid import UUID
 
-from ._amounts import encode_amounts, encode_usage
+from ._amounts import encode_amounts
+from ._breaker import Breaker
 from ._calls import (
     ENDED,
     NOTHING,
@@ -20,18 +21,18 @@ from ._calls import (
     Request,
     Steps,
     cancel,
-    change,
-    date,
     encode,
     post,
     submit,
 )
-from ._errors import HoldfastError, Invalid, Rejected
+from ._clock import DIGITS, NEW_ID_TRIES, Clock
+from ._errors import HoldfastError, Invalid, Rejected, Unavailable
 from ._wait import OUTAGE_PAUSE_S, Wait, checked_wait
 
-DIGITS = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 ULID = re.compile(f"[0-7][{DIGITS}]{{25}}", re.IGNORECASE)
-NEW_ID_TRIES = 3
+
+Name = Union[str, int, UUID]
+"""Of a tenant or a user."""
 
 Labels = Mapping[str, Optional[str]]
 """Labels with their values. None: the request does not have the label."""
@@ -40,17 +41,38 @@ Details = Mapping[str, Any]
 """For the usage record: `model`, `upstream`, `status`, `provider_id`, `trace_id`, `tokens`, `fees`, `prices`, `factors`."""
 
 
-def ulid(at: float, rest: bytes | None = None) -> str:
-    """An id with this Unix time, and with these 10 bytes or random ones."""
-    number = int(at * 1000) << 80 | int.from_bytes(rest or os.urandom(10), "big")
-    return "".join(DIGITS[number >> shift & 31] for shift in range(125, -1, -5))
-
-
 def checked(id: object) -> str:
     """Refuses what is not a ULID, since it becomes a part of a path."""
     if isinstance(id, str) and ULID.fullmatch(id):
         return id.upper()
     raise Invalid(f"the id {id!r} is not a ULID", reason="INVALID")
+
+
+def encode_name(field: str, name: object) -> str:
+    """A number or a UUID stands for its usual text."""
+    if isinstance(name, (str, int, UUID)) and not isinstance(name, bool):
+        return name if isinstance(name, str) else str(name)
+    raise Invalid(f"{field} is {name!r}; it must be text, a whole number or a UUID", reason="INVALID")
+
+
+def encode_subject(
+    tenant: Name | None,
+    route: str,
+    *,
+    user: Name | None,
+    labels: Labels | None,
+    optional_labels: Labels | None,
+    **names: str | None,
+) -> dict[str, Any]:
+    """What a reserve or a report is about."""
+    return {
+        "route": route,
+        "tenant": None if tenant is None else encode_name("tenant", tenant),
+        "user": None if user is None else encode_name("user", user),
+        **names,
+        "labels": labels_of("labels", labels),
+        "optional_labels": labels_of("optional_labels", optional_labels),
+    }
 
 
 def labels_of(field: str, labels: object) -> dict[str, str] | None:
@@ -101,48 +123,24 @@ def base_of(url: str) -> str:
     return re.sub(r"/*(/v1)?/*$", "", url)
 
 
-class Clock:
-    """The ledger's clock, as far as the client knows it. Ids have its time."""
-
-    def __init__(self) -> None:
-        self._ahead = 0.0
-
-    def new_id(self) -> str:
-        """A new id."""
-        return ulid(self.now())
-
-    def now(self) -> float:
-        """The Unix time."""
-        return time.time() + self._ahead
-
-    def learn(self, headers: Mapping[str, str]) -> None:
-        """Takes over the time of an answer."""
-        at = date(headers.get("date"))
-        if at is not None:
-            self._ahead = at - time.time()
-
-
 class Reserving:
     """A reserve with its parameters. If it breaks off, `id` is the one to cancel."""
 
     def __init__(
         self,
         clock: Clock,
-        tenant: str | None,
-        route: str,
+        subject: Mapping[str, Any],
         amounts: Mapping[str, object],
         *,
         id: str | None = None,
-        labels: Labels | None = None,
-        optional_labels: Labels | None = None,
-        minimum: Mapping[str, int] | None = None,
+        key: str | None = None,
+        minimum: Mapping[str, float] | None = None,
         start: bool = True,
         operation: str | None = None,
         hold_ttl: float | None = None,
         usage_deadline: float | None = None,
         quota: bool = False,
         wait: float | None = None,
-        **names: str | None,
     ) -> None:
         if wait is not None and id is not None:
             raise Invalid(
@@ -156,17 +154,20 @@ class Reserving:
         self._start = start_of(operation, usage_deadline) if start else None
         self._body = encode(
             {
-                "route": route,
+                **subject,
                 "amounts": encode_amounts("amounts", amounts),
-                "tenant": tenant,
-                **names,
-                "labels": labels_of("labels", labels),
-                "optional_labels": labels_of("optional_labels", optional_labels),
+                "key": key,
                 "minimum": None if minimum is None else encode_amounts("minimum", minimum),
                 "hold_ttl_ms": milliseconds(hold_ttl),
                 "start": self._start,
             }
         )
+        # With a key, the receipt of an earlier request is an answer too.
+        of_key = {"idempotency_key": key, "tenant": subject["tenant"]} if key is not None else {}
+        self._of_key = {name: value for name, value in of_key.items() if value is not None}
+        self.subject = subject
+        self.is_urgent = False
+        """Whether a service's caller waits for it. It then ends as soon as an outage is known."""
         self.is_chosen = id is not None
         """Whether the caller has chosen the id, and asks again by itself."""
         self.id = clock.new_id() if id is None else checked(id)
@@ -174,8 +175,16 @@ class Reserving:
         """Whether an earlier request with the same idempotency key has the reservation."""
         self._found: str | None = None
 
-    def steps(self, deadline: Deadline) -> Steps[Receipt]:
+    def steps(self, deadline: Deadline, breaker: Breaker) -> Steps[Receipt]:
         """The receipt of the reservation."""
+        if not breaker.allows_attempts:
+            raise Unavailable(
+                "the gateway does not answer", id=self.id, reason="UNREACHABLE", retry_after=1.0
+            )
+        if self.is_urgent:
+            deadline.attempt = breaker.patience
+        if self.is_urgent or not breaker.allows_retries:
+            deadline.allows_retries = lambda: breaker.allows_retries
         wait = Wait(self._wait_seconds)
         try:
             receipt = yield from self._ask_until_decided(deadline, wait)
@@ -228,18 +237,19 @@ class Reserving:
 
     def _reserve(self, deadline: Deadline, wait: Wait) -> Steps[Receipt]:
         for tries in range(NEW_ID_TRIES):
-            request = Request(
-                "reserve", self.id, "PUT", f"/v1/reservations/{self.id}{self._query}", self._body
-            )
+            path = f"/v1/reservations/{self.id}{self._query}"
+            request = Request("reserve", self.id, "PUT", path, self._body, subject=self._of_key)
+            sent_at = time.time()
             try:
-                return (yield from submit(request, deadline, wait))
+                receipt = yield from submit(request, deadline, wait)
             except Invalid as error:
-                is_about_time = error.reason in ("ID_IN_FUTURE", "ID_TOO_OLD")
-                if self.is_chosen or not is_about_time or tries + 1 == NEW_ID_TRIES:
+                if not self._clock.learn_from_refusal(error) or self.is_chosen or tries + 1 == NEW_ID_TRIES:
                     raise
-                # This machine's clock is wrong. Nothing is held under the refused id.
-                self._clock.learn(error.headers)
                 self.id = self._clock.new_id()
+                continue
+            if receipt["id"] == self.id and not self.is_chosen:
+                self._clock.learn_from_decision(receipt.get("reserved_at_ms"), sent_at)
+            return receipt
         raise AssertionError
 
 
@@ -247,31 +257,6 @@ def start_of(operation: str | None, usage_deadline: float | None) -> dict[str, A
     """What a start says."""
     start = {"operation": operation, "usage_deadline_ms": milliseconds(usage_deadline)}
     return {name: value for name, value in start.items() if value is not None}
-
-
-def report(
-    id: str,
-    tenant: str | None,
-    route: str,
-    used: Mapping[str, object],
-    *,
-    labels: Labels | None,
-    optional_labels: Labels | None,
-    details: Details | None,
-    **names: str | None,
-) -> Request:
-    """A report of usage that nobody has reserved."""
-    document = {
-        "id": checked(id),
-        "route": route,
-        "used": encode_usage(used),
-        "tenant": tenant,
-        **names,
-        "labels": labels_of("labels", labels),
-        "optional_labels": labels_of("optional_labels", optional_labels),
-        "details": details_of(details),
-    }
-    return change(id, "/v1/usage", document)
 
 
 def read_rows(where: Sequence[str], parameters: Mapping[str, object]) -> Request:

@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 from ._calls import Request
 from ._errors import Invalid
+from ._requests import Name, encode_name
 
 MAIN_UNITS = ("tokens", "micros", "requests")
 """The gateway's answer has the figures of the main allowance, but not its unit. It tries the units in this order."""
@@ -51,12 +52,15 @@ class Balance:
     limits: list[LimitBalance]
 
 
-def read_balance(tenant: str) -> Request:
+def read_balance(tenant: Name) -> Request:
     """A read of a tenant's limits."""
-    return Request("read", "", "GET", f"/api/quota/{_encode_tenant(tenant)}", answer_has="limits")
+    subject = {"tenant": encode_name("tenant", tenant)}
+    return Request(
+        "read", "", "GET", f"/api/quota/{_encode_tenant(tenant)}", answer_has="limits", subject=subject
+    )
 
 
-def change_tier(tenant: str, tier: str | None) -> Request:
+def change_tier(tenant: Name, tier: str | None) -> Request:
     """A move of a tenant to a tier of the plan."""
     path = f"/api/admin/tenants/{_encode_tenant(tenant)}/tier"
     return Request("change", "", "PUT", path, json.dumps({"tier": tier}).encode(), answer_has="changed")
@@ -101,6 +105,7 @@ def _name_unit(row: Mapping[str, Any]) -> str:
 
 def _encode_tenant(tenant: object) -> str:
     """Refuses names that would lead to another path."""
-    if not isinstance(tenant, str) or tenant in ("", ".", ".."):
+    name = encode_name("tenant", tenant)
+    if name in ("", ".", ".."):
         raise Invalid(f"the tenant {tenant!r} is not a name that a URL can have", reason="INVALID")
-    return quote(tenant, safe="")
+    return quote(name, safe="")

@@ -9,6 +9,7 @@ gets the quota headers. A refused request gets the gateway's 429, with its heade
 from __future__ import annotations
 
 import asyncio
+import copy
 import inspect
 import json
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
@@ -19,9 +20,8 @@ from ._asgi_exchange import Exchange
 from ._asgi_inbox import Inbox
 from ._async_client import AsyncClient, AsyncReservation, Reserve
 from ._calls import cancel
-from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, may_fail_open
-from ._held import log
-from ._requests import Labels
+from ._errors import HoldfastError, Invalid, Rejected, is_for_caller, may_fail_open
+from ._requests import Labels, Name
 from ._wait import checked_wait
 
 T = TypeVar("T")
@@ -33,6 +33,9 @@ App = Callable[[Scope, Receive, Send], Awaitable[None]]
 Of = Callable[[Scope], Union[T, Awaitable[T]]]
 """Computes something for a request. It may be a coroutine function. Starlette's `Request(scope)` makes the usual request."""
 
+WriteRefusal = Callable[[HoldfastError, Scope], Union[App, Awaitable[Union[App, None]], None]]
+"""Starlette's responses are applications."""
+
 TOLD = ("retry-after", "x-should-retry", "ratelimit", "x-ratelimit-", "x-quota-")
 
 
@@ -41,6 +44,13 @@ def header(scope: Scope, name: str) -> str | None:
     values = (value for key, value in scope["headers"] if key.decode("latin-1").lower() == name.lower())
     value = next(values, None)
     return None if value is None else bytes(value).decode(errors="replace")
+
+
+def path(scope: Scope) -> str:
+    """The path as the application's routes have it: without the prefix of a proxy, such as uvicorn's `--root-path`."""
+    whole: str = scope["path"]
+    rest = whole.removeprefix(scope.get("root_path", "").rstrip("/"))
+    return rest if rest.startswith("/") else whole
 
 
 class Uncounted:
@@ -68,6 +78,7 @@ class Limits:
       The status that was sent decides. An exception before the response counts as 500.
     - `open=True` lets requests pass uncounted while the limits cannot be checked. Otherwise they get 503.
     - `wait` is how many seconds a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it.
+    - `refusal` gets the error and the scope of a refused request, and returns your own response, or None for the usual one.
     - `client` is an `AsyncClient`. By default the middleware makes one from HOLDFAST_URL and HOLDFAST_API_KEY.
 
     The application finds the reservation in `request.state.holdfast`, and says there what it has used: `use(units=12)`.
@@ -78,14 +89,15 @@ class Limits:
         self,
         app: App,
         *,
-        tenant: Of[str | None],
-        user: Of[str | None] = lambda _: None,
+        tenant: Of[Name | None],
+        user: Of[Name | None] = lambda _: None,
         labels: Of[Labels] = lambda _: {},
         route: Of[str] = lambda _: "http",
-        amounts: Of[Mapping[str, int]] = lambda _: {},
+        amounts: Of[Mapping[str, float]] = lambda _: {},
         free: Callable[[int], bool] | None = None,
         open: bool = False,
         wait: float | None = None,
+        refusal: WriteRefusal = lambda *_: None,
         client: AsyncClient | None = None,
     ) -> None:
         self._app = app
@@ -93,6 +105,8 @@ class Limits:
         self._labels = labels
         self._free = free
         self._open = open
+        self._write_refusal = refusal
+        self._cors = _find_cors(app)
         self._wait = checked_wait(wait) or None
         self._client = client or AsyncClient()
         self._is_own = client is None
@@ -113,7 +127,9 @@ class Limits:
             tenant = await _value(self._tenant(scope))
             reservation = Uncounted() if tenant is None else await self._reserve(tenant, scope, inbox)
         except HoldfastError as error:
-            await _refuse(error, send)
+            if not is_for_caller(error):
+                raise
+            await self._refuse(error, scope, inbox.receive, send)
             return
         if reservation is None:
             return
@@ -133,7 +149,7 @@ class Limits:
                 if self._free is not None and exchange.status is not None and self._free(exchange.status):
                     reservation._waive_hold()
 
-    async def _reserve(self, tenant: str, scope: Scope, inbox: Inbox) -> AsyncReservation | Uncounted | None:
+    async def _reserve(self, tenant: Name, scope: Scope, inbox: Inbox) -> AsyncReservation | Uncounted | None:
         """None if the caller has left during a wait."""
         user, route = await _value(self._user(scope)), await _value(self._route(scope))
         labels = await _value(self._labels(scope))
@@ -141,13 +157,22 @@ class Limits:
         try:
             reserve = self._client.reserve(
                 tenant, route, user=user, labels=labels, quota=True, wait=self._wait, **amounts
-            )
+            )._make_urgent()
             return await (self._while_connected(reserve, inbox) if self._wait else reserve)
         except HoldfastError as error:
             if not (self._open and may_fail_open(error)):
                 raise
-            log.warning("a request of %s passes uncounted: %s", tenant, error)
+            self._client._log_uncounted(f"a request of {tenant}", error)
             return Uncounted()
+
+    async def _refuse(self, error: HoldfastError, scope: Scope, receive: Receive, send: Send) -> None:
+        response = await _value(self._write_refusal(error, scope)) or _make_usual_refusal(error)
+        if self._cors is not None:
+            # Without these headers, a browser would hide the refusal from the page.
+            cors = copy.copy(self._cors)
+            cors.app = response
+            response = cors
+        await response(scope, receive, _adding(told(error), send))
 
     async def _while_connected(self, reserve: Reserve, inbox: Inbox) -> AsyncReservation | None:
         task = asyncio.ensure_future(reserve)
@@ -194,23 +219,38 @@ async def _value(given: T | Awaitable[T]) -> T:
     return await given if inspect.isawaitable(given) else given
 
 
+def _find_cors(app: object) -> Any:
+    """Starlette's middleware for CORS, if requests reach it only after this one."""
+    seen: set[int] = set()
+    while app is not None and id(app) not in seen:
+        if any(kind.__name__ == "CORSMiddleware" for kind in type(app).__mro__):
+            return app
+        seen.add(id(app))
+        app = getattr(app, "app", None)
+    return None
+
+
 def told(error: HoldfastError) -> dict[str, str]:
-    """The headers of the gateway that a refused caller gets."""
+    """The headers that a refused caller gets."""
+    if not isinstance(error, (Rejected, Invalid)):
+        return {"retry-after": "1"}
     return {name: value for name, value in error.headers.items() if name.startswith(TOLD)}
 
 
-async def _refuse(error: HoldfastError, send: Send) -> None:
-    headers = told(error)
-    if isinstance(error, Rejected) or (isinstance(error, Invalid) and error.reason == "INVALID"):
-        # A name of the request may be invalid.
-        status, problem = error.status or 400, error.problem or {"title": "Bad Request", "detail": str(error)}
-    elif isinstance(error, (Unavailable, Unknown)):
-        detail = "the limits could not be checked, so the request was not served; try again later"
-        status, problem = 503, {"title": "Service Unavailable", "status": 503, "detail": detail}
-        headers = {"retry-after": "1"}
+def _make_usual_refusal(error: HoldfastError) -> App:
+    if isinstance(error, (Rejected, Invalid)):
+        status = error.status or 400
+        problem = dict(error.problem)
+        problem["detail"] = problem.pop("customer_detail", None) or str(error)
     else:
-        raise error
-    headers["content-type"] = "application/problem+json"
-    lines = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers.items()]
-    await send({"type": "http.response.start", "status": status, "headers": lines})
-    await send({"type": "http.response.body", "body": json.dumps(problem).encode()})
+        # The error names addresses of the platform.
+        status = 503
+        detail = "the limits could not be checked, so the request was not served; try again later"
+        problem = {"title": "Service Unavailable", "status": status, "detail": detail}
+
+    async def respond(scope: Scope, receive: Receive, send: Send) -> None:
+        headers = [(b"content-type", b"application/problem+json")]
+        await send({"type": "http.response.start", "status": status, "headers": headers})
+        await send({"type": "http.response.body", "body": json.dumps(problem).encode()})
+
+    return respond

@@ -25,7 +25,7 @@ from litellm.integrations.custom_logger import CustomLogger
 
 from ._async_client import AsyncClient, AsyncReservation, Reserve
 from ._calls import NOTHING
-from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, may_fail_open
+from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_for_caller, may_fail_open
 from ._held import log
 from ._litellm_degrade import BOUNDS as BOUNDS  # noqa: PLC0414
 from ._litellm_degrade import degrade
@@ -34,7 +34,7 @@ from ._litellm_names import labels_of as labels_of  # noqa: PLC0414
 from ._litellm_names import tenant_of as tenant_of  # noqa: PLC0414
 from ._litellm_names import user_of as user_of  # noqa: PLC0414
 from ._litellm_reports import JOBS, Recent, book, book_job, job_of, key_of
-from ._requests import Labels
+from ._requests import Labels, Name
 from ._wait import checked_wait
 from .asgi import told
 
@@ -94,18 +94,20 @@ class Callback(CustomLogger):
     - `currency_per_usd` converts LiteLLM's costs if the plan's currency is not USD.
     - `open=True` lets requests pass while the limits cannot be checked, and books their cost later. Otherwise they get 503.
     - `wait` is how many seconds a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it.
+    - `refusal` gets the error and the request, and returns your own `HTTPException`, or None for the usual one.
     - `client` is an `AsyncClient`. By default the callback makes one from HOLDFAST_URL and HOLDFAST_API_KEY.
     """
 
     def __init__(
         self,
         *,
-        tenant: Callable[[Any], str] = tenant_of,
-        user: Callable[[Any], str | None] = user_of,
+        tenant: Callable[[Any], Name] = tenant_of,
+        user: Callable[[Any], Name | None] = user_of,
         labels: Callable[[Any, Mapping[str, Any]], Labels] = labels_of,
         currency_per_usd: float = 1.0,
         open: bool = False,
         wait: float | None = None,
+        refusal: Callable[[HoldfastError, Mapping[str, Any]], HTTPException | None] = lambda *_: None,
         client: AsyncClient | None = None,
     ) -> None:
         super().__init__()
@@ -113,6 +115,7 @@ class Callback(CustomLogger):
         self._labels = labels
         self._sends_labels_at = time.monotonic()
         self._open = open
+        self._write_refusal = refusal
         self._wait = checked_wait(wait) or None
         self._client = client
         # By the id that LiteLLM gives a request. Callers may choose it, so that several have the same.
@@ -162,8 +165,8 @@ class Callback(CustomLogger):
                 reservation = await self._enter(reserve, labels)
             except HoldfastError as error:
                 if not (self._open and may_fail_open(error)):
-                    raise refusal(error) from error
-                log.warning("a request for the model %s passes without a reservation: %s", model, error)
+                    raise self._refuse(error, data) from error
+                self._made_client()._log_uncounted(f"a request for the model {model}", error)
                 continue
             if task := asyncio.current_task():
                 self._headers[task] = reservation.headers
@@ -179,6 +182,13 @@ class Callback(CustomLogger):
             else:
                 self._add(id, call)
 
+    def _refuse(self, error: HoldfastError, request: Mapping[str, Any]) -> Exception:
+        own = self._write_refusal(error, request) if is_for_caller(error) else None
+        if own is not None:
+            own.headers = {**told(error), **(own.headers or {})}
+        response: Exception = own or refusal(error)
+        return response
+
     async def async_post_call_response_headers_hook(self, **_: object) -> dict[str, str] | None:
         """The quota headers of the caller's response."""
         task = asyncio.current_task()
@@ -188,12 +198,12 @@ class Callback(CustomLogger):
         """Reserves with the labels. A gateway that knows no labels has no limit for them, and is asked again without."""
         if time.monotonic() >= self._sends_labels_at:
             try:
-                return await reserve(optional_labels=labels).__aenter__()
+                return await reserve(optional_labels=labels)._make_urgent().__aenter__()
             except Invalid as error:
                 if not str(error).startswith(NO_LABELS):
                     raise
                 self._sends_labels_at = time.monotonic() + WITHOUT_LABELS_S
-        return await reserve().__aenter__()
+        return await reserve()._make_urgent().__aenter__()
 
     def _made_client(self) -> AsyncClient:
         # The process that serves makes it, not the one that has read the configuration.
@@ -345,11 +355,12 @@ def refusal(error: HoldfastError) -> HTTPException:
         return HTTPException(429, detail=str(error), headers=told(error))
     if isinstance(error, (Unavailable, Unknown)):
         detail = "the limits could not be checked, so the request was not served; try again later"
-        return HTTPException(503, detail=detail, headers={"retry-after": "1"})
-    if isinstance(error, Invalid) and error.reason == "INVALID":
+        return HTTPException(503, detail=detail, headers=told(error))
+    if is_for_caller(error):
         return HTTPException(400, detail=str(error))
     log.error(
-        "the gateway refuses all requests of this proxy; check HOLDFAST_URL and HOLDFAST_API_KEY: %s", error
+        "the gateway refuses this proxy's reserve; check HOLDFAST_URL, HOLDFAST_API_KEY and the plan: %s",
+        error,
     )
     return HTTPException(500, detail="the limits of this proxy are not set up correctly")
 

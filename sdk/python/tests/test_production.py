@@ -1,0 +1,145 @@
+"""What a service meets in production: forks, answers for others, outages, overload, and usage without a hold."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from typing import Any
+
+import pytest
+from conftest import until
+from gateway import BUSY, Gateway, in_line, refusal
+from test_asgi import ask, run, stream
+
+import holdfast
+
+OTHER_ID = "01ARZ3NDEKTSV4RRFFQ69G5FAV"
+NO_LEADER = refusal(503, "NO_LEADER", effect="none")
+
+
+def test_an_answer_for_another_request_is_not_accepted(gateway: Gateway) -> None:
+    with holdfast.Client(gateway.url) as client:
+        gateway.answers = [{"body": {"id": OTHER_ID}}]
+        assert client.reserve("acme", "http").id != OTHER_ID
+        gateway.answers = [{"body": {"id": OTHER_ID, "idempotency_key": key}} for key in ("other", "own")]
+        assert client.reserve("acme", "http", key="own").receipt["idempotency_key"] == "own"
+        gateway.answers = [{"body": {"tenant": name, "limits": [], "used": int(name)}} for name in "87"]
+        assert client.balance(7).used == 7
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_process_has_its_own_connections_and_jobs(gateway: Gateway) -> None:
+    with holdfast.Client(gateway.url) as client, client.reserve("acme", "http"):
+        of_parent = client._process
+        child = os.fork()
+        if child == 0:
+            is_apart = False
+            try:
+                is_apart = client._process.http is not of_parent.http and not client._process.background._jobs
+                client.reserve("child", "http").settle()
+            finally:
+                os._exit(0 if is_apart else 1)
+        assert os.waitpid(child, 0)[1] == 0
+    assert gateway.used("requests") == 2
+
+
+def test_an_async_client_serves_one_event_loop_after_another(gateway: Gateway) -> None:
+    client = holdfast.AsyncClient(gateway.url)
+    for _ in range(2):
+        asyncio.run(client.report("acme", "http", tokens=1))
+    assert gateway.steps == ["report", "report"]
+
+
+def test_after_an_outage_has_begun_a_reserve_gets_one_attempt(
+    gateway: Gateway, caplog: pytest.LogCaptureFixture
+) -> None:
+    gateway.answers, gateway.repeats = [NO_LEADER], True
+    with holdfast.Client(gateway.url, deadline=5) as client:
+        until(lambda: fails(client) and client._process.gateways.breaker.is_open)
+        attempts = len(gateway.got)
+        assert fails(client)
+        assert len(gateway.got) == attempts + 1
+
+        # A shard may still admit it, but that ends no outage.
+        gateway.answers = [{"body": {}, "headers": {"x-holdfast-shard": "1"}}]
+        assert not fails(client)
+        assert len(caplog.messages) == 1
+        gateway.answers = []
+        assert not fails(client)
+    assert [message.split(",")[0] for message in caplog.messages] == [
+        "an outage has begun",
+        "the outage has ended",
+    ]
+
+
+def test_gateways_that_hang_get_only_probes(gateway: Gateway) -> None:
+    gateway.answers, gateway.repeats = [{"late": True}], True
+    with holdfast.Client(gateway.url, deadline=1.5) as client:
+        until(lambda: fails(client) and not client._process.gateways.breaker.allows_attempts)
+        until(lambda: "readyz" in [got.id for got in gateway.got])
+        with pytest.raises(holdfast.Unavailable, match="does not answer"):
+            client.reserve("acme", "http")
+        gateway.answers = []
+        until(lambda: not fails(client))
+
+
+def fails(client: holdfast.Client) -> bool:
+    try:
+        client.reserve("acme", "http")
+    except (holdfast.Unavailable, holdfast.Unknown):
+        return True
+    return False
+
+
+def test_overload_is_no_outage_and_a_tenants_flood_does_not_pass(gateway: Gateway) -> None:
+    gateway.answers, gateway.repeats = [refusal(503, "OVERLOADED", effect="none", share="tenant")], True
+    with holdfast.Client(gateway.url, deadline=3) as client:
+        assert fails(client)
+        assert not client._process.gateways.breaker.is_open
+    assert run(gateway, stream, ask, open=True, deadline=3)[0]["status"] == 503
+
+
+def test_requests_in_line_leave_connections_to_others(gateway: Gateway) -> None:
+    async def work() -> None:
+        async with holdfast.AsyncClient(gateway.url, deadline=100) as client:
+            gateway.answers = [in_line(pause_ms=2_000)] * 110
+            waiters = [asyncio.ensure_future(client.reserve("free", "http", wait=60)) for _ in range(110)]
+            while gateway.answers:
+                await asyncio.sleep(0.01)
+            gateway.answers = [{"late": True}] * 25
+            while gateway.answers:
+                await asyncio.sleep(0.01)
+            await asyncio.sleep(0.5)
+            assert (await client.reserve("pro", "http")).state == "STARTED"
+            assert not any(waiter.done() for waiter in waiters)
+            gateway.over.set()
+            await asyncio.gather(*waiters)
+
+    asyncio.run(work())
+
+
+@pytest.mark.parametrize("failures", [[], [None, BUSY], [None, {"lost": True}]])
+def test_usage_without_a_hold_is_reported_once(gateway: Gateway, failures: list[Any]) -> None:
+    with holdfast.Client(gateway.url) as client:
+        reservation = client.reserve(7, "http", user=8, units=0, micros=1.5)
+        assert gateway.got[0].document["amounts"] == {"micros": 2}
+        gateway.answers = list(failures)
+        for _ in range(2):
+            reservation.settle(units=5, micros=1, details={"model": "large"})
+        assert reservation.used_units == 5
+    assert [gateway.used(unit) for unit in ("requests", "tokens", "micros")] == [1, 5, 1]
+    report = next(got.document for got in gateway.got if got.step == "report")
+    assert (report["tenant"], report["user"], report["details"]) == ("7", "8", {"model": "large"})
+
+
+def test_a_settlement_that_is_refused_still_frees_the_slot(gateway: Gateway) -> None:
+    with holdfast.Client(gateway.url) as client, client.reserve("acme", "http", tokens=30) as reservation:
+        reservation.use(tokens=5)
+        gateway.answers = [refusal(400, "INVALID")]
+    assert (gateway.open(), gateway.used("tokens")) == ([], 30)
+
+
+def test_a_mistake_of_the_program_is_raised(gateway: Gateway) -> None:
+    gateway.answers = [refusal(400, "INVALID")]
+    with pytest.raises(holdfast.Invalid):
+        run(gateway, stream, ask)

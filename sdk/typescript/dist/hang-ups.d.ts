@@ -1,0 +1,14 @@
+/** What the middleware needs of a response of Express or of Node.js. */
+export interface ServerResponse {
+    statusCode: number;
+    readonly headersSent: boolean;
+    readonly writableEnded?: boolean;
+    readonly destroyed?: boolean;
+    setHeader(name: string, value: string): unknown;
+    end(body: string): unknown;
+    once(event: "close", listener: () => void): unknown;
+}
+export declare function waitForEnd(res: ServerResponse): Promise<void>;
+export declare function waitForBody(res: ServerResponse): Promise<void>;
+/** Call this before the handler runs: a stream may be piped long before its first byte. */
+export declare function waitForPipe(res: ServerResponse): Promise<void>;
