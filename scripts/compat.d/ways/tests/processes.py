@@ -34,12 +34,13 @@ def file(name, text):
 
 
 class Server:
-    """A process that listens on this port."""
+    """A process that listens on this port. A variable with the value None is removed from its environment."""
 
     def __init__(self, name, port, command, **environment):
         self.url = f"http://127.0.0.1:{port}"
         self._log = WORK / f"{name}-{port}.log"
-        self._command, self._environment = list(map(str, command)), {**os.environ, **environment}
+        self._command = list(map(str, command))
+        self._environment = {name: value for name, value in {**os.environ, **environment}.items() if value is not None}
         self.start()
 
     def start(self):
@@ -56,6 +57,12 @@ class Server:
                 return False
 
         until(f"{self._log.stem} is ready", is_ready, READY_S)
+
+    def read_log(self):
+        return self._log.read_text()
+
+    def send_signal(self, number):
+        self._process.send_signal(number)
 
     def kill(self):
         self._process.kill()

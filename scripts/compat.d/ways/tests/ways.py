@@ -54,6 +54,14 @@ def sdk_settings(gateway):
     }
 
 
+@functools.cache
+def link_node_packages():
+    packages = WORK / "node_modules"
+    packages.mkdir()
+    (packages / "express").symlink_to(Path(os.environ["NODE_PACKAGES"], "express"))
+    (packages / "holdfast").symlink_to(REPOSITORY / "sdk/typescript")
+
+
 class Way:
     row = ""  # its name in the manual's table
     lacks = ()  # the promises that it does not keep
@@ -170,11 +178,9 @@ class Express(Way):
     row = "Express middleware"
 
     def start(self, gateway):
-        port, packages = free_port(), WORK / "node_modules"
-        if not packages.exists():
-            packages.mkdir()
-            (packages / "express").symlink_to(Path(os.environ["NODE_PACKAGES"], "express"))
-            (packages / "holdfast").symlink_to(REPOSITORY / "sdk/typescript")
+        port = free_port()
+        link_node_packages()
+        if not (WORK / "express_app.mjs").exists():
             shutil.copy(APPS / "express_app.mjs", WORK)
         return Server("express", port, ["node", "express_app.mjs", port], PROVIDER=self.provider.url, **sdk_settings(gateway))
 
