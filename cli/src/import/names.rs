@@ -1,6 +1,6 @@
 //! Converts LiteLLM's names of keys, users and tags to names that are valid in Holdfast.
 //!
-//! Holdfast's callback for LiteLLM (`_litellm_names.py` in `sdk/python`) must convert them in the same way, or the
+//! Holdfast's callback for LiteLLM (`_litellm/names.py` in `sdk/python`) must convert them in the same way, or the
 //! imported limits would match no request. Both are tested with `sdk/litellm-names.json`.
 
 use holdfast_ledger::credential::SecretHash;

@@ -9,7 +9,7 @@ import pytest
 from gateway import Gateway, refusal
 
 import holdfast
-from holdfast._litellm_details import details_of_failure, details_of_success
+from holdfast._litellm.details import details_of_failure, details_of_success
 
 DETAILS = {"model": "large", "tokens": {"input": 2, "output": 5}}
 

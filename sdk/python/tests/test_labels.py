@@ -13,7 +13,7 @@ from gateway import Gateway, refusal
 from test_asgi import ask, run
 
 import holdfast
-from holdfast import _litellm_names as names
+from holdfast._litellm import names
 from holdfast.asgi import Receive, Scope, Send, header
 
 HASH = "0123456789abcdef" * 4

@@ -15,7 +15,7 @@ from gateway import BUSY, Gateway, in_line, refusal
 from litellm_proxy import Provider, admitted, chat, running_proxy
 
 import holdfast
-from holdfast._litellm_degrade import degrade
+from holdfast._litellm.degrade import degrade
 
 pytest.importorskip(
     "litellm.proxy.proxy_server", reason="LiteLLM's proxy is not installed", exc_type=ImportError

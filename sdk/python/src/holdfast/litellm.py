@@ -27,13 +27,13 @@ from ._async_client import AsyncClient, AsyncReservation, Reserve
 from ._calls import NOTHING
 from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_for_caller, may_fail_open
 from ._held import log
-from ._litellm_degrade import BOUNDS as BOUNDS  # noqa: PLC0414
-from ._litellm_degrade import degrade
-from ._litellm_details import details_of_failure, details_of_success
-from ._litellm_names import labels_of as labels_of  # noqa: PLC0414
-from ._litellm_names import tenant_of as tenant_of  # noqa: PLC0414
-from ._litellm_names import user_of as user_of  # noqa: PLC0414
-from ._litellm_reports import JOBS, Recent, book, book_job, job_of, key_of
+from ._litellm.degrade import BOUNDS as BOUNDS  # noqa: PLC0414
+from ._litellm.degrade import degrade
+from ._litellm.details import details_of_failure, details_of_success
+from ._litellm.names import labels_of as labels_of  # noqa: PLC0414
+from ._litellm.names import tenant_of as tenant_of  # noqa: PLC0414
+from ._litellm.names import user_of as user_of  # noqa: PLC0414
+from ._litellm.reports import JOBS, Recent, book, book_job, job_of, key_of
 from ._requests import Labels, Name
 from ._wait import checked_wait
 from .asgi import told

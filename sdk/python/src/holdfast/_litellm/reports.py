@@ -9,12 +9,12 @@ from collections.abc import Callable, Hashable, Mapping
 from datetime import datetime, timezone
 from typing import Any
 
-from ._async_client import AsyncClient
-from ._clock import ulid
-from ._errors import HoldfastError, Unknown
-from ._held import INSIST_PAUSE_S, INSIST_S, is_undecided, log
-from ._litellm_details import TEXT_BYTES_MAX
-from ._requests import Name
+from .._async_client import AsyncClient
+from .._clock import ulid
+from .._errors import HoldfastError, Unknown
+from .._held import INSIST_PAUSE_S, INSIST_S, is_undecided, log
+from .._requests import Name
+from .details import TEXT_BYTES_MAX
 
 RECENT_MAX = 100_000
 

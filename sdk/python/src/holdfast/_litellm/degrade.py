@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ._held import log
+from .._held import log
 
 BOUNDS = ("max_tokens", "max_completion_tokens", "max_output_tokens")
 
