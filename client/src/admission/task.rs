@@ -159,7 +159,7 @@ impl LimiterState {
         if let Some(requests) = self.log_throttle.note_problem("unit") {
             tracing::warn!(
                 requests,
-                "usage is booked in a unit that the request has not held, so limits on that unit refuse nobody"
+                "usage is booked without a hold, so a limit refuses only after it is overspent"
             );
         }
         let mut request = checked.request.clone();

@@ -12,6 +12,7 @@ from gateway import BUSY, Gateway, in_line, refusal
 from test_asgi import ask, run, stream
 
 import holdfast
+from holdfast.asgi import App
 
 OTHER_ID = "01ARZ3NDEKTSV4RRFFQ69G5FAV"
 NO_LEADER = refusal(503, "NO_LEADER", effect="none")
@@ -74,7 +75,7 @@ def test_after_an_outage_has_begun_a_reserve_gets_one_attempt(
 
 def test_gateways_that_hang_get_only_probes(gateway: Gateway) -> None:
     gateway.answers, gateway.repeats = [{"late": True}], True
-    with holdfast.Client(gateway.url, deadline=1.5) as client:
+    with holdfast.Client(gateway.url, deadline=2) as client:
         until(lambda: fails(client) and not client._process.gateways.breaker.allows_attempts)
         until(lambda: "readyz" in [got.id for got in gateway.got])
         with pytest.raises(holdfast.Unavailable, match="does not answer"):
@@ -143,3 +144,26 @@ def test_a_mistake_of_the_program_is_raised(gateway: Gateway) -> None:
     gateway.answers = [refusal(400, "INVALID")]
     with pytest.raises(holdfast.Invalid):
         run(gateway, stream, ask)
+
+
+def test_a_tenants_flood_takes_few_connections_and_a_busy_process_is_no_outage(gateway: Gateway) -> None:
+    async def work(app: App) -> None:
+        gateway.answers = [{"late": True}] * 8
+        flood = [asyncio.ensure_future(ask(app, tenant="free")) for _ in range(150)]
+        while gateway.answers:
+            await asyncio.sleep(0.01)
+        assert (await ask(app, tenant="pro"))[0]["status"] == 200
+        assert [got.document.get("tenant") for got in gateway.got].count("free") == 8
+        gateway.over.set()
+        await asyncio.gather(*flood)
+
+    run(gateway, stream, work, deadline=300)
+
+    async def lose_own_answers(app: App) -> None:
+        unlucky = asyncio.ensure_future(ask(app, tenant="unlucky"))
+        while not unlucky.done():
+            await ask(app, tenant="other")
+        assert unlucky.result()[0]["status"] == 503
+
+    gateway.next_answer = lambda got: {"lost": True} if got.document.get("tenant") == "unlucky" else None  # type: ignore[method-assign]
+    run(gateway, stream, lose_own_answers, deadline=5, open=True)

@@ -14,6 +14,8 @@ export declare class Breaker {
     get allowsRetries(): boolean;
     /** False while the gateways hang. Without a recent probe, as in a process that was suspended, nobody knows that. */
     get allowsAttempts(): boolean;
+    /** Throws at once if a call would only hang. */
+    check(id?: string): void;
     /** Learns from an attempt. */
     note({ kind }: Request, url: string, reply: Reply, sentAt: number): void;
 }

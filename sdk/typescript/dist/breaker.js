@@ -1,5 +1,7 @@
+import { Unavailable } from "./errors.js";
 /** The part of a call's time for which reserves must fail at all gateways. By default that is 2 s, enough to replace a leader. */
 const PATIENCE_SHARE = 2 / 15;
+const PATIENCE_MIN_MS = 1_000;
 /** After so long without a failure, a reserve gets all its attempts again. */
 const MEMORY_MS = 60_000;
 export const PROBE = { kind: "probe", id: "", method: "GET", path: "/readyz" };
@@ -18,7 +20,7 @@ export class Breaker {
     #lastFailureAt = -Infinity;
     #hungAt = -Infinity;
     constructor(gatewayCount, deadlineMs, warn) {
-        this.patienceMs = deadlineMs * PATIENCE_SHARE;
+        this.patienceMs = Math.max(deadlineMs * PATIENCE_SHARE, PATIENCE_MIN_MS);
         this.#gatewayCount = gatewayCount;
         this.#warn = warn;
     }
@@ -29,6 +31,11 @@ export class Breaker {
     /** False while the gateways hang. Without a recent probe, as in a process that was suspended, nobody knows that. */
     get allowsAttempts() {
         return !this.isOpen || performance.now() - this.#hungAt > 2 * (this.patienceMs + PROBE_PAUSE_MS);
+    }
+    /** Throws at once if a call would only hang. */
+    check(id) {
+        if (!this.allowsAttempts)
+            throw new Unavailable("the gateway does not answer", { id, reason: "UNREACHABLE", retryAfterMs: 1_000 });
     }
     /** Learns from an attempt. */
     note({ kind }, url, reply, sentAt) {

@@ -4,7 +4,7 @@ import { Background, unref } from "./background.js";
 import { Breaker, PROBE, PROBE_PAUSE_MS } from "./breaker.js";
 import { Deadline, hasEnded, submit } from "./call.js";
 import { Clock } from "./clock.js";
-import { HoldfastError, Invalid, isUndecided, Unavailable, Unknown } from "./errors.js";
+import { HoldfastError, Invalid, isUndecided, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { attempt } from "./http.js";
 import { labelsDocument } from "./labels.js";
@@ -88,8 +88,7 @@ export class Client {
     async reportUnheld(reservation, subject, used, details) {
         if (!this.#hasWarnedOfUnheld) {
             this.#hasWarnedOfUnheld = true;
-            const units = Object.keys(used).join(" and ");
-            this.warn(`usage of ${units} is booked without a hold; limits on a unit refuse only requests that hold it`, undefined);
+            this.warn("usage is booked without a hold, so a limit refuses only after it is overspent", undefined);
         }
         const document = { ...subject, used: { ...used, requests: 0 }, details };
         let keptId;
@@ -123,6 +122,7 @@ export class Client {
     /** The tenant's tier, and what it has used and has left. */
     async balance(tenant) {
         const path = `/api/quota/${encodeTenant(tenant)}`;
+        this.#http.breaker.check();
         return decodeBalance(await this.#read(path, "limits", { tenant: encodeName("tenant", tenant) }));
     }
     /** Moves the tenant to a tier of the plan, or with null to the default tier. It needs an operator's key, and is safe to repeat. */
@@ -201,9 +201,8 @@ export class Client {
         const { breaker } = this.#http;
         for (;;) {
             try {
-                if (!breaker.allowsAttempts && wait.place === undefined) {
-                    throw new Unavailable("the gateway does not answer", { id: options.id, reason: "UNREACHABLE", retryAfterMs: 1_000 });
-                }
+                if (wait.place === undefined)
+                    breaker.check(options.id);
                 return await this.#ask(subject, body, options, wait);
             }
             catch (error) {
@@ -224,7 +223,7 @@ export class Client {
         const { breaker } = this.#http;
         const deadline = new Deadline(this.#deadlineMs);
         if (isUrgent)
-            deadline.attemptMs = breaker.patienceMs;
+            deadline.attemptMs = Math.min(deadline.attemptMs, breaker.patienceMs);
         if (isUrgent || !breaker.allowsRetries)
             deadline.allowsRetries = () => breaker.allowsRetries;
         // With a key, the receipt of an earlier request is an answer too.

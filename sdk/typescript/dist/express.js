@@ -1,6 +1,6 @@
 import { TIMER_MAX_MS, unref } from "./background.js";
-import { Invalid, isForCaller, mayFailOpen, Rejected } from "./errors.js";
-import { waitForBody, waitForEnd, waitForPipe } from "./hang-ups.js";
+import { Invalid, isForCaller, isUndecided, mayFailOpen, Rejected } from "./errors.js";
+import { hasLeft, onClose, waitForBody, waitForEnd, waitForPipe } from "./hang-ups.js";
 import { checkedWaitMs } from "./wait.js";
 /** Headers of the gateway that the caller gets. */
 const PASSED_ON = /^(retry-after|ratelimit|ratelimit-policy|x-should-retry|x-(quota|ratelimit|holdfast)-.*)$/;
@@ -22,7 +22,7 @@ export function budget(client, options) {
     const followsHandler = options.free !== undefined || options.handlerWaitMs !== undefined;
     return async (req, res, next) => {
         // The caller may have left during an earlier middleware. Its request then runs, as it would without this one, but does not wait.
-        const hadLeft = res.destroyed === true;
+        const hadLeft = hasLeft(req, res);
         const abort = waitMs > 0 && !hadLeft ? new AbortController() : undefined;
         const piped = waitForPipe(res);
         let reservation;
@@ -45,7 +45,7 @@ export function budget(client, options) {
             void ended.then(() => client.background.run(settle()));
         };
         if (!hadLeft) {
-            res.once("close", () => {
+            onClose(req, res, () => {
                 isClosed = true;
                 abort?.abort();
                 if (reservation)
@@ -119,7 +119,9 @@ async function reportUsage(client, reservation, options, req, res, status, book)
                 await book(used);
         }
         catch (error) {
-            client.warn(`the usage of the reservation ${reservation.id} could not be reported`, error);
+            // Without an outcome, the client goes on in the background.
+            if (!isUndecided(error))
+                client.warn(`the usage of the reservation ${reservation.id} could not be reported`, error);
         }
     }
 }

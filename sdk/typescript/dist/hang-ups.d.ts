@@ -8,6 +8,9 @@ export interface ServerResponse {
     end(body: string): unknown;
     once(event: "close", listener: () => void): unknown;
 }
+export declare function hasLeft(req: object, res: ServerResponse): boolean;
+/** Calls the listener once. A response that is queued behind another one on its connection gets no event of its own. */
+export declare function onClose(req: object, res: ServerResponse, listener: () => void): void;
 export declare function waitForEnd(res: ServerResponse): Promise<void>;
 export declare function waitForBody(res: ServerResponse): Promise<void>;
 /** Call this before the handler runs: a stream may be piped long before its first byte. */

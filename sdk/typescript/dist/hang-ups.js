@@ -1,4 +1,22 @@
 // After a hang-up, a response of Node.js emits no further event. So this watches what the handler does with it.
+const connectionOf = (req) => req.socket;
+export function hasLeft(req, res) {
+    return res.destroyed === true || connectionOf(req)?.destroyed === true;
+}
+/** Calls the listener once. A response that is queued behind another one on its connection gets no event of its own. */
+export function onClose(req, res, listener) {
+    const connection = connectionOf(req);
+    let isClosed = false;
+    const close = () => {
+        if (isClosed)
+            return;
+        isClosed = true;
+        connection?.off?.("close", close);
+        listener();
+    };
+    res.once("close", close);
+    connection?.once?.("close", close);
+}
 /** Ways to begin a body. After a hang-up, none of them need ever end the response. */
 const BODY_METHODS = ["write", "sendFile", "destroy"];
 /** Resolves when the handler calls this method. */

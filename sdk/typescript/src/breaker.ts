@@ -1,7 +1,9 @@
+import { Unavailable } from "./errors.js";
 import type { Reply, Request } from "./http.js";
 
 /** The part of a call's time for which reserves must fail at all gateways. By default that is 2 s, enough to replace a leader. */
 const PATIENCE_SHARE = 2 / 15;
+const PATIENCE_MIN_MS = 1_000;
 
 /** After so long without a failure, a reserve gets all its attempts again. */
 const MEMORY_MS = 60_000;
@@ -24,7 +26,7 @@ export class Breaker {
   #hungAt = -Infinity;
 
   constructor(gatewayCount: number, deadlineMs: number, warn: (message: string, error: unknown) => void) {
-    this.patienceMs = deadlineMs * PATIENCE_SHARE;
+    this.patienceMs = Math.max(deadlineMs * PATIENCE_SHARE, PATIENCE_MIN_MS);
     this.#gatewayCount = gatewayCount;
     this.#warn = warn;
   }
@@ -37,6 +39,11 @@ export class Breaker {
   /** False while the gateways hang. Without a recent probe, as in a process that was suspended, nobody knows that. */
   get allowsAttempts(): boolean {
     return !this.isOpen || performance.now() - this.#hungAt > 2 * (this.patienceMs + PROBE_PAUSE_MS);
+  }
+
+  /** Throws at once if a call would only hang. */
+  check(id?: string): void {
+    if (!this.allowsAttempts) throw new Unavailable("the gateway does not answer", { id, reason: "UNREACHABLE", retryAfterMs: 1_000 });
   }
 
   /** Learns from an attempt. */

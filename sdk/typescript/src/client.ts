@@ -4,7 +4,7 @@ import { Background, unref } from "./background.js";
 import { Breaker, PROBE, PROBE_PAUSE_MS } from "./breaker.js";
 import { Deadline, hasEnded, submit, type Call } from "./call.js";
 import { Clock } from "./clock.js";
-import { HoldfastError, Invalid, isUndecided, Unavailable, Unknown } from "./errors.js";
+import { HoldfastError, Invalid, isUndecided, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { attempt, type Http } from "./http.js";
 import { labelsDocument, type Labels } from "./labels.js";
@@ -174,8 +174,7 @@ export class Client {
   async reportUnheld(reservation: Reservation, subject: SubjectDocument, used: NumbersDocument, details?: object): Promise<void> {
     if (!this.#hasWarnedOfUnheld) {
       this.#hasWarnedOfUnheld = true;
-      const units = Object.keys(used).join(" and ");
-      this.warn(`usage of ${units} is booked without a hold; limits on a unit refuse only requests that hold it`, undefined);
+      this.warn("usage is booked without a hold, so a limit refuses only after it is overspent", undefined);
     }
     const document = { ...subject, used: { ...used, requests: 0 }, details };
     let keptId: string | undefined;
@@ -207,6 +206,7 @@ export class Client {
   /** The tenant's tier, and what it has used and has left. */
   async balance(tenant: Name): Promise<Balance> {
     const path = `/api/quota/${encodeTenant(tenant)}`;
+    this.#http.breaker.check();
     return decodeBalance(await this.#read(path, "limits", { tenant: encodeName("tenant", tenant) }));
   }
 
@@ -289,9 +289,7 @@ export class Client {
     const { breaker } = this.#http;
     for (;;) {
       try {
-        if (!breaker.allowsAttempts && wait.place === undefined) {
-          throw new Unavailable("the gateway does not answer", { id: options.id, reason: "UNREACHABLE", retryAfterMs: 1_000 });
-        }
+        if (wait.place === undefined) breaker.check(options.id);
         return await this.#ask(subject, body, options, wait);
       } catch (error) {
         if (!(error instanceof HoldfastError)) throw error;
@@ -308,7 +306,7 @@ export class Client {
     const { start = true, quota, key, isUrgent } = options;
     const { breaker } = this.#http;
     const deadline = new Deadline(this.#deadlineMs);
-    if (isUrgent) deadline.attemptMs = breaker.patienceMs;
+    if (isUrgent) deadline.attemptMs = Math.min(deadline.attemptMs, breaker.patienceMs);
     if (isUrgent || !breaker.allowsRetries) deadline.allowsRetries = () => breaker.allowsRetries;
     // With a key, the receipt of an earlier request is an answer too.
     const ofKey = key === undefined ? undefined : { idempotency_key: key, tenant: subject.tenant };

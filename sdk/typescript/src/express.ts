@@ -1,8 +1,8 @@
 import type { StatedAmounts } from "./amounts.js";
 import { TIMER_MAX_MS, unref } from "./background.js";
 import type { Client } from "./client.js";
-import { Invalid, isForCaller, mayFailOpen, Rejected, type HoldfastError } from "./errors.js";
-import { waitForBody, waitForEnd, waitForPipe, type ServerResponse } from "./hang-ups.js";
+import { Invalid, isForCaller, isUndecided, mayFailOpen, Rejected, type HoldfastError } from "./errors.js";
+import { hasLeft, onClose, waitForBody, waitForEnd, waitForPipe, type ServerResponse } from "./hang-ups.js";
 import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
 import type { Name } from "./tenants.js";
@@ -73,7 +73,7 @@ export function budget<Req extends object, Res extends ServerResponse>(
   const followsHandler = options.free !== undefined || options.handlerWaitMs !== undefined;
   return async (req, res, next) => {
     // The caller may have left during an earlier middleware. Its request then runs, as it would without this one, but does not wait.
-    const hadLeft = res.destroyed === true;
+    const hadLeft = hasLeft(req, res);
     const abort = waitMs > 0 && !hadLeft ? new AbortController() : undefined;
     const piped = waitForPipe(res);
     let reservation: Reservation | undefined;
@@ -94,7 +94,7 @@ export function budget<Req extends object, Res extends ServerResponse>(
       void ended.then(() => client.background.run(settle()));
     };
     if (!hadLeft) {
-      res.once("close", () => {
+      onClose(req, res, () => {
         isClosed = true;
         abort?.abort();
         if (reservation) client.background.run(finish(reservation));
@@ -167,7 +167,8 @@ async function reportUsage<Req, Res extends ServerResponse>(
       const used = reservation.isEnding ? undefined : await findUsage();
       if (used && !(isBlank(used) && waived())) await book(used);
     } catch (error) {
-      client.warn(`the usage of the reservation ${reservation.id} could not be reported`, error);
+      // Without an outcome, the client goes on in the background.
+      if (!isUndecided(error)) client.warn(`the usage of the reservation ${reservation.id} could not be reported`, error);
     }
   }
 }

@@ -11,6 +11,32 @@ export interface ServerResponse {
   once(event: "close", listener: () => void): unknown;
 }
 
+interface Connection {
+  readonly destroyed?: boolean;
+  once?(event: "close", listener: () => void): unknown;
+  off?(event: "close", listener: () => void): unknown;
+}
+
+const connectionOf = (req: object): Connection | undefined => (req as { socket?: Connection }).socket;
+
+export function hasLeft(req: object, res: ServerResponse): boolean {
+  return res.destroyed === true || connectionOf(req)?.destroyed === true;
+}
+
+/** Calls the listener once. A response that is queued behind another one on its connection gets no event of its own. */
+export function onClose(req: object, res: ServerResponse, listener: () => void): void {
+  const connection = connectionOf(req);
+  let isClosed = false;
+  const close = (): void => {
+    if (isClosed) return;
+    isClosed = true;
+    connection?.off?.("close", close);
+    listener();
+  };
+  res.once("close", close);
+  connection?.once?.("close", close);
+}
+
 /** Ways to begin a body. After a hang-up, none of them need ever end the response. */
 const BODY_METHODS = ["write", "sendFile", "destroy"];
 

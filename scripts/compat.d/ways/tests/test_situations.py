@@ -135,10 +135,10 @@ class Customer:
         return http.get(self._service.url + path, params=parameters, headers={"x-customer": self.name, **(headers or {})})
 
     @contextmanager
-    def connect(self, path):
-        """Sends a request, and hangs up after the block."""
+    def connect(self, path, requests=1):
+        """Sends requests on one connection, and hangs up after the block."""
         with socket.create_connection(("127.0.0.1", httpx.URL(self._service.url).port)) as connection:
-            connection.sendall(f"GET {path} HTTP/1.1\r\nhost: service\r\nx-customer: {self.name}\r\n\r\n".encode())
+            connection.sendall(f"GET {path} HTTP/1.1\r\nhost: service\r\nx-customer: {self.name}\r\n\r\n".encode() * requests)
             yield
         # No server tells when it has noticed. If it is late, the test checks an easier case.
         time.sleep(0.1)
@@ -189,6 +189,14 @@ def test_every_reservation_ends(ledger, services, kind, way, hang_up):
         customer.mark("go").touch()
     # axum drops a request whose caller has left.
     customer.check_books(0 if (kind, hang_up) == ("axum", "lookup") else 1)
+
+
+def test_a_request_that_is_queued_on_its_connection_ends_too(ledger, services):
+    customer = Customer(ledger, services["express"])
+    with customer.connect("/work/json?pause=work", requests=2):
+        until("both handlers run", lambda: customer.mark("paused").exists() and customer.mark("paused").stat().st_size == 2)
+    customer.mark("go").touch()
+    customer.check_books(2)
 
 
 def test_a_caller_that_leaves_the_line_pays_nothing(ledger, service):

@@ -8,6 +8,7 @@ import time
 from collections.abc import Generator, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Callable, TypeVar
+from weakref import WeakValueDictionary
 
 import httpx
 
@@ -19,8 +20,10 @@ from ._held import Held, insist, is_undecided, log
 from ._http import (
     DEADLINE_S,
     NO_CONNECTION,
+    RESERVES_PER_TENANT_MAX,
     answer_of,
     arguments,
+    count_connections,
     count_line_connections,
     no_answer,
     settings,
@@ -41,16 +44,35 @@ class _Loop:
         self.ends: set[asyncio.Task[None]] = set()
         self.probe: asyncio.Task[None] | None = None
         self._line = asyncio.Semaphore(count_line_connections(settings))
+        self._by_tenant: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
+        # httpx's own queue costs time for each waiting request at each event, so a long one stalls the loop.
+        self._connections = asyncio.Semaphore(count_connections(settings))
 
     async def do(self, step: Step) -> Reply:
         if isinstance(step, Pause):
             await asyncio.sleep(step.seconds)
             return None
-        if not step.is_in_line:
+        gives_up_at = time.monotonic() + step.left
+        tenant = step.request.tenant
+        if step.is_in_line:
+            share = self._line
+        elif tenant is not None:
+            share = self._by_tenant.setdefault(tenant, asyncio.Semaphore(RESERVES_PER_TENANT_MAX))
+        else:
+            return await self._send_in_turn(step, gives_up_at)
+        async with share:
+            return await self._send_in_turn(step, gives_up_at)
+
+    async def _send_in_turn(self, step: Send, gives_up_at: float) -> Reply:
+        async with self._connections:
+            would_hang = (
+                step.request.tenant is not None
+                and not step.is_in_line
+                and not self.gateways.breaker.allows_attempts
+            )
+            if would_hang or time.monotonic() > gives_up_at + step.timeout:
+                return NO_CONNECTION
             return await self._send(step)
-        gives_up_at = time.monotonic() + step.timeout
-        async with self._line:
-            return await self._send(step) if time.monotonic() < gives_up_at else NO_CONNECTION
 
     async def _send(self, step: Send) -> Reply:
         url = self.gateways.choose(step.request)
@@ -187,6 +209,7 @@ class AsyncClient:
 
     async def balance(self, tenant: Name) -> Balance:
         """The tenant's tier, and what it has used and has left."""
+        self._loop.gateways.breaker.check()
         return decode_balance(await self._submit(read_balance(tenant)))
 
     async def set_tier(self, tenant: Name, tier: str | None) -> Mapping[str, Any]:

@@ -12,11 +12,14 @@ import threading
 import time
 
 from ._calls import Answer, NoAnswer, Pause, Request, Send, Steps
+from ._errors import Unavailable
 
 log = logging.getLogger("holdfast")
 
 PATIENCE_SHARE = 2 / 15
 """The part of a call's time for which reserves must fail at all gateways. By default that is 2 s, enough to replace a leader."""
+
+PATIENCE_MIN_S = 1.0
 
 MEMORY_S = 60.0
 """After so long without a failure, a reserve gets all its attempts again."""
@@ -29,8 +32,9 @@ class Breaker:
     """Remembers an outage. Threads may share it."""
 
     def __init__(self, gateway_count: int, deadline: float) -> None:
-        self.patience = deadline * PATIENCE_SHARE
+        self.patience = max(deadline * PATIENCE_SHARE, PATIENCE_MIN_S)
         self.is_open = False
+        self.last_success_at = -math.inf
         self._gateway_count = gateway_count
         self._failed_urls: set[str] = set()
         self._first_failure_at = -math.inf
@@ -48,10 +52,15 @@ class Breaker:
         """False while the gateways hang. Without a recent probe, as in a process that was suspended, nobody knows that."""
         return not self.is_open or time.monotonic() - self._hung_at > 2 * (self.patience + PROBE_PAUSE_S)
 
+    def check(self, id: str | None = None) -> None:
+        """Raises at once if a call would only hang."""
+        if not self.allows_attempts:
+            raise Unavailable("the gateway does not answer", id=id, reason="UNREACHABLE", retry_after=1.0)
+
     def probe(self) -> Steps[None]:
         """Asks until a gateway no longer hangs."""
         while not self.allows_attempts:
-            yield Send(PROBE, self.patience)
+            yield Send(PROBE, self.patience, self.patience)
             yield Pause(PROBE_PAUSE_S)
 
     def note(self, request: Request, url: str, reply: Answer | NoAnswer, sent_at: float) -> None:
@@ -90,6 +99,7 @@ class Breaker:
             log.warning("an outage has begun, so the limits cannot be checked: %s", why)
 
     def _close(self) -> None:
+        self.last_success_at = time.monotonic()
         self._failed_urls.clear()
         if self.is_open:
             self.is_open = False

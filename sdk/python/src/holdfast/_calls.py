@@ -58,6 +58,9 @@ class Request:
     subject: Mapping[str, str] = field(default_factory=dict)
     """Members by which an answer belongs to this request, if it does not have its `id`."""
 
+    tenant: str | None = None
+    """Set for a reserve that a service's caller has caused. One tenant may have only a few of them in flight."""
+
     def is_answered_by(self, document: Mapping[str, Any]) -> bool:
         """False for the page of a proxy, and for the answer to another request."""
         if self.answer_has not in document:
@@ -75,6 +78,8 @@ class Send:
 
     request: Request
     timeout: float
+    left: float
+    """The seconds that the whole call has left. It may wait so long for a connection."""
     is_in_line: bool = False
     """Whether the request waits for a limit. Such requests may use only a part of the connections."""
 
@@ -150,7 +155,9 @@ def submit(request: Request, deadline: Deadline, wait: Wait | None = None) -> St
     pause = PAUSE_FIRST_S
     while True:
         timeout = max(min(deadline.attempt, deadline.left), 0.001)
-        reply = yield Send(_with_wait(request, wait), timeout, wait is not None and wait.place is not None)
+        reply = yield Send(
+            _with_wait(request, wait), timeout, deadline.left, wait is not None and wait.place is not None
+        )
         outcome = _judge(request, reply)
         if not isinstance(outcome, HoldfastError):
             return outcome

@@ -220,6 +220,7 @@ class Client:
 
     def balance(self, tenant: Name) -> Balance:
         """The tenant's tier, and what it has used and has left."""
+        self._process.gateways.breaker.check()
         return decode_balance(self._submit(read_balance(tenant)))
 
     def set_tier(self, tenant: Name, tier: str | None) -> Mapping[str, Any]:

@@ -173,7 +173,7 @@ class Held:
         if not more or self._subject is None:
             return
         self._reported.update({unit: self._unheld[unit] for unit in more})
-        _warn_of_unheld(" and ".join(more))
+        _warn_of_unheld()
         report = Reporting(self._owner._clock, self._subject, {**more, "requests": 0}, self._unheld_details)
         is_over = False
         try:
@@ -299,11 +299,9 @@ class Held:
 
 
 @functools.cache
-def _warn_of_unheld(units: str) -> None:
+def _warn_of_unheld() -> None:
     """Warns once."""
-    log.warning(
-        "usage of %s is booked without a hold; limits on a unit refuse only requests that hold it", units
-    )
+    log.warning("usage is booked without a hold, so a limit refuses only after it is overspent")
 
 
 def is_undecided(error: HoldfastError) -> bool:

@@ -20,7 +20,10 @@ CONNECTIONS_MAX = 100
 LINE_SHARE = 0.25
 """The part of the connections that requests in a limit's line may use. The rest is for other tenants, and for settlements."""
 
-NO_CONNECTION = NoAnswer("too many requests of this client wait in line", was_sent=False, is_overload=True)
+RESERVES_PER_TENANT_MAX = 8
+"""In flight for one tenant's callers. Further ones queue behind them, so a flood delays only its own tenant."""
+
+NO_CONNECTION = NoAnswer("this client has no free connection", was_sent=False, is_overload=True)
 
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
 
@@ -43,9 +46,14 @@ def settings(urls: list[str], key: str | None, options: dict[str, Any]) -> dict[
     return {**given, "headers": headers}
 
 
+def count_connections(settings: dict[str, Any]) -> int:
+    """How many requests may be sent at once."""
+    return int(settings["limits"].max_connections or CONNECTIONS_MAX)
+
+
 def count_line_connections(settings: dict[str, Any]) -> int:
     """How many requests in line may be sent at once."""
-    return math.ceil((settings["limits"].max_connections or CONNECTIONS_MAX) * LINE_SHARE)
+    return math.ceil(count_connections(settings) * LINE_SHARE)
 
 
 def arguments(url: str, send: Send) -> dict[str, Any]:

@@ -26,7 +26,7 @@ from ._calls import (
     submit,
 )
 from ._clock import DIGITS, NEW_ID_TRIES, Clock
-from ._errors import HoldfastError, Invalid, Rejected, Unavailable
+from ._errors import OVERLOADED, HoldfastError, Invalid, Rejected
 from ._wait import OUTAGE_PAUSE_S, Wait, checked_wait
 
 ULID = re.compile(f"[0-7][{DIGITS}]{{25}}", re.IGNORECASE)
@@ -177,12 +177,10 @@ class Reserving:
 
     def steps(self, deadline: Deadline, breaker: Breaker) -> Steps[Receipt]:
         """The receipt of the reservation."""
-        if not breaker.allows_attempts:
-            raise Unavailable(
-                "the gateway does not answer", id=self.id, reason="UNREACHABLE", retry_after=1.0
-            )
+        breaker.check(self.id)
+        began = time.monotonic()
         if self.is_urgent:
-            deadline.attempt = breaker.patience
+            deadline.attempt = min(deadline.attempt, breaker.patience)
         if self.is_urgent or not breaker.allows_retries:
             deadline.allows_retries = lambda: breaker.allows_retries
         wait = Wait(self._wait_seconds)
@@ -191,6 +189,10 @@ class Reserving:
             return (yield from self._take_over(receipt, deadline))
         except HoldfastError as error:
             error.has_waited = wait.place is not None
+            if self.is_urgent and error.status is None and not isinstance(error, Invalid):
+                # If the gateway has answered others meanwhile, this process was too busy to notice its own answers.
+                is_own_fault = error.reason == OVERLOADED or breaker.last_success_at > began
+                error.reason = OVERLOADED if is_own_fault and not breaker.is_open else "UNREACHABLE"
             raise
 
     def _ask_until_decided(self, deadline: Deadline, wait: Wait) -> Steps[Receipt]:
@@ -236,9 +238,12 @@ class Reserving:
             yield from submit(post(self._found, "settle", {"used": NOTHING}), Deadline(seconds))
 
     def _reserve(self, deadline: Deadline, wait: Wait) -> Steps[Receipt]:
+        tenant = self.subject["tenant"] if self.is_urgent else None
         for tries in range(NEW_ID_TRIES):
             path = f"/v1/reservations/{self.id}{self._query}"
-            request = Request("reserve", self.id, "PUT", path, self._body, subject=self._of_key)
+            request = Request(
+                "reserve", self.id, "PUT", path, self._body, subject=self._of_key, tenant=tenant
+            )
             sent_at = time.time()
             try:
                 receipt = yield from submit(request, deadline, wait)

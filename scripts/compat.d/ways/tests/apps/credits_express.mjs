@@ -1,5 +1,5 @@
 // The service of test_situations.py, with Express. Its arguments are the port, and perhaps `open`.
-import { appendFileSync, existsSync, writeFileSync } from "node:fs";
+import { appendFileSync, existsSync } from "node:fs";
 import { join } from "node:path";
 import { Readable, pipeline } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -17,7 +17,7 @@ const findCustomer = (req) => (/^\d+$/.test(req.get("x-customer")) ? Number(req.
 
 async function pause(req, moment) {
   if (req.query.pause !== moment) return;
-  writeFileSync(markOf(req, "paused"), "");
+  appendFileSync(markOf(req, "paused"), "x");
   while (!existsSync(markOf(req, "go"))) await sleep(10);
 }
 
