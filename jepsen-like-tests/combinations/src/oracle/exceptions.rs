@@ -109,6 +109,12 @@ pub const SLOW_LINE: Exception = Exception {
     words: "a bucket whose line moves too slowly to serve the request",
 };
 
+pub const FEW_PLACES: Exception = Exception {
+    name: "few_places",
+    page: "reference/waiting.md",
+    words: "a user gets one place for each slot and second of the wait, at least four for each slot",
+};
+
 pub const WAITS_AGAIN: Exception = Exception {
     name: "waits_again",
     page: "reference/waiting.md",
@@ -128,7 +134,7 @@ pub const NAME_UNFROZEN: Exception = Exception {
     words: "To let them work again in one tenant, lift the name's freezes there",
 };
 
-pub const ALL: [Exception; 20] = [
+pub const ALL: [Exception; 21] = [
     KILLED_GATEWAY,
     UNREAD_FAILURE,
     REJECTED_REQUEST,
@@ -146,6 +152,7 @@ pub const ALL: [Exception; 20] = [
     DEGRADED_AFTER_RESERVING,
     OPEN_BREAKER,
     SLOW_LINE,
+    FEW_PLACES,
     WAITS_AGAIN,
     SLOW_LEDGER,
     NAME_UNFROZEN,

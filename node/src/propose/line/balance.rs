@@ -211,7 +211,8 @@ impl BalanceLine {
         if balance.refill.is_some() {
             self.exceeds_refill(ticket, balance, left_ms, now_ms)
         } else {
-            self.exceeds_slots(ticket, balance, left_ms, now_ms)
+            // A job may queue for a provider: that is what its quota's line is for.
+            !balance.is_quota && self.exceeds_slots(ticket, balance, left_ms, now_ms)
         }
     }
 

@@ -14,6 +14,10 @@ use crate::history::Row;
 const RETRY_PAUSE_MS_MAX: u64 = 1_000;
 /// What a wait may last beyond its `wait_max` and the slack.
 const WAIT_OVERRUN_MS_MAX: u64 = 10_000;
+/// What the manual promises each user at a concurrency cap.
+const PLACES_PER_SLOT_MIN: u64 = 4;
+/// How long the place of a caller that has left stays in line.
+const PLACE_LAPSE_MS: u64 = 2_000;
 /// The test's clock and the gateway's both round down.
 const ROUNDING_MS: u64 = 2;
 
@@ -161,7 +165,20 @@ fn check_patience(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verd
     }
     let is_slow = limits.iter().any(|limit| may_move_too_slowly(evidence, limit, trace));
     let detail = format!("{} lets it wait {wait_max_ms} ms, and it was refused after {took_ms} ms", limit.id);
-    verdict.report_unless(is_slow.then_some(exceptions::SLOW_LINE), "refused_early", trace, detail);
+    let has_no_place = limits.iter().any(|limit| may_lack_place(evidence, limit, trace));
+    let exception =
+        is_slow.then_some(exceptions::SLOW_LINE).or(has_no_place.then_some(exceptions::FEW_PLACES));
+    verdict.report_unless(exception, "refused_early", trace, detail);
+}
+
+/// Whether its user may have all its places at a concurrency cap.
+fn may_lack_place(evidence: &Evidence<'_>, limit: &Limit, trace: &Trace<'_>) -> bool {
+    let is_own_and_open = |rival: &&&Trace<'_>| {
+        Scope::User.joins(&trace.request.caller, &rival.request.caller)
+            && rival.call.ended_ms + PLACE_LAPSE_MS >= trace.call.sent_ms
+    };
+    let own_count = evidence.list_rivals(limit, trace).iter().filter(is_own_and_open).count() as u64;
+    limit.kind == LimitKind::Cap && limit.upstream.is_none() && own_count > PLACES_PER_SLOT_MIN * limit.amount
 }
 
 fn may_move_too_slowly(evidence: &Evidence<'_>, limit: &Limit, trace: &Trace<'_>) -> bool {

@@ -283,3 +283,12 @@ fn only_a_few_requests_for_each_slot_join_the_line_unless_it_moves_fast() {
     assert_eq!((0..300).filter_map(|_| join(&mut leader, None)).count(), 300);
     assert!(join(&mut leader, Some("colleague")).is_some());
 }
+
+#[test]
+fn a_job_may_queue_for_the_slots_of_a_provider() {
+    let mut leader = Leader::new(
+        "own: { scope: global, match: { upstream: own }, unit: slots, concurrency: 1, wait_max: 5s }",
+    );
+    expect_id(leader.attempt(&caller("job", 1, 0), "own"));
+    assert!((0..100).all(|_| waiting(&leader.ask_for(&mut caller("job", 1, 5_000), "own")).is_some()));
+}
