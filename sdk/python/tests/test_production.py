@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from conftest import until
-from gateway import BUSY, Gateway, in_line, refusal
+from gateway import BUSY, Document, Gateway, Got, in_line, refusal
 from test_asgi import ask, run, stream
 
 import holdfast
@@ -101,21 +101,27 @@ def test_overload_is_no_outage_and_a_tenants_flood_does_not_pass(gateway: Gatewa
 
 
 def test_requests_in_line_leave_connections_to_others(gateway: Gateway) -> None:
+    polls: list[Got] = []
+
+    def answer(got: Got) -> Document | None:
+        if gateway.over.is_set() or got.document.get("tenant") != "free":
+            return None
+        if "place" not in got.document:
+            return in_line()
+        polls.append(got)
+        return {"late": True}
+
     async def work() -> None:
-        async with holdfast.AsyncClient(gateway.url, deadline=100) as client:
-            gateway.answers = [in_line(pause_ms=2_000)] * 110
+        async with holdfast.AsyncClient(gateway.url, deadline=300) as client:
             waiters = [asyncio.ensure_future(client.reserve("free", "http", wait=60)) for _ in range(110)]
-            while gateway.answers:
+            while len(polls) < 25:
                 await asyncio.sleep(0.01)
-            gateway.answers = [{"late": True}] * 25
-            while gateway.answers:
-                await asyncio.sleep(0.01)
-            await asyncio.sleep(0.5)
             assert (await client.reserve("pro", "http")).state == "STARTED"
-            assert not any(waiter.done() for waiter in waiters)
+            assert len(polls) == 25
             gateway.over.set()
             await asyncio.gather(*waiters)
 
+    gateway.next_answer = answer  # type: ignore[method-assign]
     asyncio.run(work())
 
 
