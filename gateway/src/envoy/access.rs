@@ -2,6 +2,7 @@
 
 use holdfast_proto::access::{May, Role, of_rpc};
 use holdfast_tls::Peer;
+use tokio::time::Instant;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
@@ -19,18 +20,22 @@ pub(super) enum Access {
     Unchecked(ErrorAnswer),
 }
 
-/// Refuses an Envoy call that lacks the required role, unless access is open.
+/// Refuses an Envoy call that lacks the required role, unless access is open. Envoy needs its answer `until` then.
 pub(super) async fn check(
     state: &EnvoyState,
     metadata: &MetadataMap,
     peer: Option<&Peer>,
+    until: Instant,
 ) -> Result<Access, Status> {
     if state.config.access.mode == AccessMode::Open {
         return Ok(Access::Granted);
     }
     let may = of_rpc(ENVOY).map_or(May::Only(&[Role::Gateway]), |(_, _, may)| may);
     let headers = metadata.clone().into_headers();
-    match state.credentials.caller(&headers, peer).await {
+    // The decision needs the other half of the time, and all of it in an outage.
+    let now = Instant::now();
+    let lookup_until = if state.outage.is_active() { now } else { now + until.duration_since(now) / 2 };
+    match state.credentials.caller_until(&headers, peer, lookup_until).await {
         Ok(caller) if may.admits(caller.role()) => Ok(Access::Granted),
         Ok(caller) => {
             let role = caller.role();

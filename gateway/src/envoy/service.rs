@@ -263,7 +263,7 @@ impl EnvoyService {
             Ok(described) if described.has_run() => Err(Status::unavailable(UNCHECKED)),
             Ok(described) if admission.passes_in_outage(&described.request) => {
                 if error.outage.is_some() {
-                    admission.count_unidentified(OutageResult::Uncounted);
+                    admission.count_unchecked(OutageResult::Uncounted);
                 }
                 Err(Status::unavailable(UNCHECKED))
             }
@@ -309,7 +309,7 @@ impl RateLimitService for EnvoyService {
         let until = Instant::now() + answer_timeout(self.state.config.envoy.deadline_ms, request.metadata());
         let peer = request.extensions().get::<Caller>().and_then(|caller| caller.peer.as_ref());
         let count = |outcome| self.state.metrics.decisions.get_or_create(&Outcome { outcome }).inc();
-        match access::check(&self.state, request.metadata(), peer).await {
+        match access::check(&self.state, request.metadata(), peer, until).await {
             Ok(Access::Granted) => {}
             Ok(Access::Unchecked(error)) => {
                 count("unavailable");

@@ -1,6 +1,7 @@
 //! Identifies callers by their credential or their client certificate, never by anything in the body.
 
 mod certificates;
+mod deadline;
 mod people;
 mod seat;
 pub(crate) mod site;
@@ -159,6 +160,13 @@ enum CredentialLookup {
     Nobody,
 }
 
+impl CredentialLookup {
+    /// Whether this result still counts while the ledger does not answer. An unknown secret may belong to a new key by now.
+    fn stays_valid(&self) -> bool {
+        !matches!(self, CredentialLookup::Nobody)
+    }
+}
+
 impl Credentials {
     pub(crate) fn new(
         client: &Client,
@@ -314,9 +322,7 @@ impl Credentials {
                     }
                     lookup
                 }
-                (Err(error), None | Some(CredentialLookup::Nobody)) => return Err(error),
-                // While the ledger does not answer, the last answer stays valid.
-                (Err(_), Some(last)) => last,
+                (Err(error), last) => last.filter(CredentialLookup::stays_valid).ok_or(error)?,
             },
         };
         self.check_lookup(lookup)
@@ -380,7 +386,7 @@ impl Credentials {
 /// Counts a request for admission that is refused with `error`, if an outage has kept the gateway from identifying its caller.
 pub(crate) fn count_unchecked(admission: &Admission, error: &ErrorAnswer) {
     if error.outage.is_some() {
-        admission.count_unidentified(OutageResult::Refused);
+        admission.count_unchecked(OutageResult::Refused);
     }
 }
 

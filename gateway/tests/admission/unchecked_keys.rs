@@ -1,6 +1,7 @@
 //! Requests in an outage whose key the gateway has never seen, and so cannot check.
 
 use holdfast_gateway::{AccessMode, GatewayConfig};
+use holdfast_proto::ledger::credential::Holder;
 use serde_json::json;
 
 use crate::admission::entry_points::PLAN;
@@ -9,6 +10,7 @@ use crate::client::chat;
 use crate::cluster::eventually;
 use crate::envoy::client::{Code, EnvoyClient, problem, request};
 use crate::envoy::reports::count_tokens;
+use crate::relay::{Relay, Way};
 use crate::world::World;
 
 const UNKNOWN_KEY: [(&str, &str); 1] = [("authorization", "Bearer hf_never_used")];
@@ -22,6 +24,10 @@ fn require_keys(config: &mut GatewayConfig) {
 /// Ends the outage, and returns the text of its event.
 async fn end_outage(world: &mut World) -> String {
     world.cluster.start(0);
+    read_outage(world).await
+}
+
+async fn read_outage(world: &World) -> String {
     eventually("the outage has an event", async || {
         let events = world.ledger.events(0, false, None).next().await.ok()??;
         events.into_iter().find(|event| event.kind == "LEDGER_OUTAGE").map(|event| event.text)
@@ -80,4 +86,34 @@ async fn envoy_gets_a_refusal_unless_the_route_passes_or_the_request_has_run() {
     assert_eq!(envoy.send_with(&UNKNOWN_KEY, report).await.unwrap_err().code(), tonic::Code::Unavailable);
     let event = end_outage(&mut world).await;
     assert!(event.contains("uncounted: 1, refused: 2"), "{event}");
+}
+
+/// The gateway waits 30 s for the ledger, and Envoy 10 s for the gateway.
+#[tokio::test(flavor = "multi_thread")]
+async fn envoy_gets_its_answer_in_time_from_a_gateway_whose_ledger_is_silent() {
+    let (world, relay) = Relay::world(PLAN).await;
+    world.set_key("edge", "hf_edge", Holder::Gateway).await;
+    let envoy = EnvoyClient::start(&world, |config| {
+        require_keys(config);
+        config.endpoints = vec![relay.address.clone()];
+        config.envoy.deadline_ms = 100;
+    });
+    let envoy = envoy.await;
+    envoy.until_healthy().await;
+    let ask_in_silence = async |key, model| {
+        relay.delay(Way::Answers);
+        let metadata = [("authorization", key), ("grpc-timeout", "10S")];
+        let answer = envoy.send_with(&metadata, request(&[&[("tenant", "acme"), ("model", model)]], 1)).await;
+        relay.resume();
+        answer
+    };
+
+    let refusal = ask_in_silence("Bearer hf_never_used", "closed").await.unwrap();
+    assert_eq!(problem(&refusal)["code"], "limiter_unavailable");
+    let event = read_outage(&world).await;
+    assert!(event.contains("uncounted: 0, refused: 1"), "{event}");
+
+    // Each answer of the ledger comes after the gateway has answered Envoy.
+    let passed = eventually("the key is known", async || ask_in_silence("Bearer hf_edge", "open").await.ok());
+    assert_eq!(passed.await.overall_code(), Code::Ok);
 }

@@ -109,8 +109,8 @@ impl Admission {
     }
 
     /// Counts a request whose credential could not be checked in an outage. It has no tenant, so only the outage's event shows it.
-    pub fn count_unidentified(&self, result: OutageResult) {
-        self.traffic.count_unidentified(result, &self.breaker);
+    pub fn count_unchecked(&self, result: OutageResult) {
+        self.traffic.count_unchecked(result, &self.breaker);
     }
 
     /// Counts a refusal that the caller gets. An entry point calls this only if it has set

@@ -217,7 +217,7 @@ impl Traffic {
         }
     }
 
-    pub(crate) fn count_unidentified(&self, result: OutageResult, breaker: &LedgerBreaker) {
+    pub(crate) fn count_unchecked(&self, result: OutageResult, breaker: &LedgerBreaker) {
         self.outages.count(result, breaker);
     }
 
