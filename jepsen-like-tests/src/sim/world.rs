@@ -380,3 +380,25 @@ impl World {
         indexes.iter().all(|index| index.is_some() && *index == indexes[0])
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise `simulate` keeps the nodes of all seeds in memory.
+    #[test]
+    fn the_end_of_a_run_frees_its_nodes() {
+        let links = Sim::with_seed(1).block_on(async {
+            let world = World::new(1, WorldOptions::default());
+            for node in world.nodes() {
+                world.ensure_up(node).await;
+            }
+            assert!(world.wait_until(Duration::from_secs(60), || world.leader().is_some()).await);
+            // The nodes keep links to each other once they have measured their round trips.
+            Sim::sleep(Duration::from_secs(5)).await;
+            Arc::downgrade(&world.links)
+        });
+        // Each node refers to the links.
+        assert_eq!(links.strong_count(), 0);
+    }
+}

@@ -105,6 +105,15 @@ pub struct Cluster<R: AsyncRuntime> {
     began: R::Instant,
 }
 
+/// The network and its connected nodes refer to each other, so nothing else would free them.
+impl<R: AsyncRuntime> Drop for Cluster<R> {
+    fn drop(&mut self) {
+        for id in self.seats.keys() {
+            self.network.unplug(*id);
+        }
+    }
+}
+
 /// The cluster's name in every test.
 pub const CLUSTER_ID: &str = "sim";
 
