@@ -5,7 +5,7 @@ import json
 import socket
 import subprocess
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 
 import tenants
 from conftest import PROMPT
@@ -51,7 +51,7 @@ def test_each_request_has_one_line(start, poor):
 
 
 def test_a_line_shows_the_wait_for_a_slot_and_a_caller_who_has_left(start):
-    gateway = start(f'{AS_JSON}[[upstreams]]\nname = "narrow"\nurl = "{tenants.UPSTREAM}"\nslots = 1')
+    gateway = start(f'{AS_JSON}[[upstreams]]\nname = "narrow"\nurl = "{tenants.UPSTREAM}"\nslots = 1\nwaiting_max = 1')
     body = json.dumps({"model": "large", "messages": [], "max_tokens": 9, "metadata": {"stand_in_delay_ms": 20_000}})
     host, port = gateway.address.split(":")
     with ThreadPoolExecutor() as pool:
@@ -59,10 +59,13 @@ def test_a_line_shows_the_wait_for_a_slot_and_a_caller_who_has_left(start):
             head = f"POST /v1/chat/completions HTTP/1.1\r\nHost: a\r\nX-Tenant: leaving\r\nContent-Length: {len(body)}"
             leaving.sendall(f"{head}\r\nContent-Type: application/json\r\n\r\n{body}".encode())
             tenants.until("it runs", lambda: gateway.metric("running") == 1)
-            waiting = pool.submit(gateway.chat, {"X-Tenant": "waiting"})
-            tenants.until("the other has arrived", lambda: gateway.metric('ceiling_used{ceiling="body_bytes"}') > 0)
-        by_id = lines(gateway, 2)
-        line = by_id.pop(waiting.result().id)
+            # Only one request may wait. So when one of two is refused, the other waits.
+            answers = as_completed([pool.submit(gateway.chat, {"X-Tenant": "waiting"}) for _ in range(2)])
+            refused = next(answers).result()
+            assert refused.status == 503 and "too many requests wait" in refused.text
+        by_id = lines(gateway, 3)
+        del by_id[refused.id]
+        line = by_id.pop(next(answers).result().id)
     assert line["wait_ms"] > 0 and line["reserve_ms"] > 0 and line["upstream"] == "narrow"
     ((reservation, left),) = by_id.items()
     has(left, status=None, outcome="hung_up", tenant="leaving", reservation=reservation, estimated=True)
