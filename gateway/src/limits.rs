@@ -329,6 +329,12 @@ pub const CLOCK_OFF_MAX: Duration = Duration::from_secs(1);
 /// while one call may take.
 pub const ENVOY_BOOKING_MAX: usize = 100_000;
 
+/// Envoy's reports of usage that may wait for the check of their credential. Each keeps the headers of its call.
+pub(crate) const ENVOY_UNCHECKED_MAX: u64 = 10_000;
+
+/// Pause between two checks of the credential of such a report.
+pub(crate) const ENVOY_UNCHECKED_PAUSE: Duration = Duration::from_secs(1);
+
 /// Largest request of Envoy, bytes. A larger one is an error, and Envoy then lets the caller through. The caller chooses the length
 /// of its headers: Envoy can be set to accept 8 MiB, and several descriptors may have a copy of them.
 pub const ENVOY_MESSAGE_BYTES_MAX: usize = 64 << 20;

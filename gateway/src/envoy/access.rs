@@ -1,5 +1,7 @@
 //! Who may use Envoy's port. `holdfast_proto::access` has the table of calls and roles.
 
+use std::sync::Arc;
+
 use holdfast_proto::access::{May, Role, of_rpc};
 use holdfast_tls::Peer;
 use tokio::time::Instant;
@@ -9,6 +11,7 @@ use tonic::metadata::MetadataMap;
 use super::EnvoyState;
 use crate::answer::{EXPIRED, ErrorAnswer};
 use crate::config::AccessMode;
+use crate::identity::Caller;
 
 /// The path of Envoy's call.
 const ENVOY: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
@@ -20,7 +23,7 @@ pub(super) enum Access {
     Unchecked(ErrorAnswer),
 }
 
-/// Refuses an Envoy call that lacks the required role, unless access is open. Envoy needs its answer `until` then.
+/// Refuses an Envoy call that lacks the required role, unless access is open. Returns at `until` at the latest.
 pub(super) async fn check(
     state: &EnvoyState,
     metadata: &MetadataMap,
@@ -30,12 +33,22 @@ pub(super) async fn check(
     if state.config.access.mode == AccessMode::Open {
         return Ok(Access::Granted);
     }
-    let may = of_rpc(ENVOY).map_or(May::Only(&[Role::Gateway]), |(_, _, may)| may);
     let headers = metadata.clone().into_headers();
-    // The decision needs the other half of the time, and all of it in an outage.
+    // With a cached answer, leave half of the time for the decision, and all of it in an outage.
     let now = Instant::now();
-    let lookup_until = if state.outage.is_active() { now } else { now + until.duration_since(now) / 2 };
-    match state.credentials.caller_until(&headers, peer, lookup_until).await {
+    let use_cache_at = if state.outage.is_active() { now } else { now + until.duration_since(now) / 2 };
+    check_role(state.credentials.caller_until(&headers, peer, use_cache_at, until).await)
+}
+
+/// Repeats a check whose result was [`Access::Unchecked`], without Envoy's deadline.
+pub(super) async fn check_again(state: &EnvoyState, metadata: &MetadataMap) -> Result<Access, Status> {
+    // A certificate is never unchecked, since its check does not need the ledger.
+    check_role(state.credentials.caller(&metadata.clone().into_headers(), None).await)
+}
+
+fn check_role(caller: Result<Arc<Caller>, ErrorAnswer>) -> Result<Access, Status> {
+    let may = of_rpc(ENVOY).map_or(May::Only(&[Role::Gateway]), |(_, _, may)| may);
+    match caller {
         Ok(caller) if may.admits(caller.role()) => Ok(Access::Granted),
         Ok(caller) => {
             let role = caller.role();

@@ -15,6 +15,7 @@ mod reports;
 mod service;
 mod state;
 mod statuses;
+mod unchecked;
 
 use std::sync::Arc;
 
@@ -47,7 +48,7 @@ pub(crate) async fn serve(
 ) {
     let (reporter, health) = tonic_health::server::health_reporter();
     set_health(&reporter, ServingStatus::NotServing).await;
-    let decisions = RateLimitServiceServer::new(EnvoyService::new(Arc::clone(&state)));
+    let decisions = RateLimitServiceServer::new(EnvoyService::new(Arc::clone(&state), closed.clone()));
     let server = grpc::build_server()
         .max_concurrent_streams(ENVOY_STREAMS_MAX)
         .add_service(health)

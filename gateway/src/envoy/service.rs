@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use holdfast_ceiling::{Ceiling, Full, Permit};
 use holdfast_client::admission::engine::link::outage::{Outage, OutageCause};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::reports::traffic::OutageResult;
 use holdfast_client::admission::engine::tools::log_throttle::LogThrottle;
 use holdfast_client::admission::engine::tools::misplaced_keys::redact_request_model;
@@ -15,6 +16,8 @@ use holdfast_client::admission::engine::{AdmitOptions, Grant, Refusal};
 use holdfast_client::{ErrorReason, v1};
 use holdfast_tls::Caller;
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
@@ -29,6 +32,7 @@ use super::api::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
 use super::deadline::answer_timeout;
 use super::descriptors::{DescribedRequest, InvalidRequest, Questions};
 use super::hold::{self, HoldMarker};
+use super::unchecked::UncheckedUsage;
 use super::{booking, reports};
 use crate::answer::{ErrorAnswer, check_model, refuse_key_as_model};
 use crate::identity::count_unchecked;
@@ -47,6 +51,7 @@ pub(super) struct EnvoyService {
     questions: Questions,
     /// Kept apart, so that a caller without a credential cannot change how the calls of others are read.
     unchecked_questions: Questions,
+    unchecked_usage: Arc<UncheckedUsage>,
     log_throttle: LogThrottle,
 }
 
@@ -59,9 +64,10 @@ pub(super) enum DecisionError {
 }
 
 impl EnvoyService {
-    pub(super) fn new(state: Arc<EnvoyState>) -> Self {
+    pub(super) fn new(state: Arc<EnvoyState>, closed: CancellationToken) -> Self {
         let booking = state.metrics.admission.ceilings.add("envoy_bookings", ENVOY_BOOKING_MAX as u64);
         EnvoyService {
+            unchecked_usage: UncheckedUsage::new(Arc::clone(&state), closed),
             state,
             booking,
             questions: Questions::new(),
@@ -70,34 +76,42 @@ impl EnvoyService {
         }
     }
 
+    /// Reads a call. If its request has run, the result is ready to be booked.
+    fn describe(
+        &self,
+        request: &RateLimitRequest,
+        metadata: &MetadataMap,
+        policy: Option<&Policy>,
+        questions: &Questions,
+    ) -> Result<DescribedRequest, InvalidRequest> {
+        let EnvoyState { config, region, admission, .. } = &*self.state;
+        let plan = policy.map(Policy::plan);
+        let mut described = DescribedRequest::read(&config.envoy, plan, region.clone(), questions, request)?;
+        described.request.user = config.access.spelling().optional(described.request.user.take());
+        let trace_id = trace_id(metadata.as_ref()).unwrap_or_default().to_owned();
+        described.details = admission.make_details(v1::UsageDetails { trace_id, ..Default::default() });
+        if described.has_run() {
+            redact_request_model(&mut described.request);
+            if let Some(policy) = policy {
+                // What was used is booked, also with a model that is not allowed.
+                let _ = check_model(policy, &mut described.request, &described.labels);
+            }
+        }
+        Ok(described)
+    }
+
     async fn decide(
         &self,
         request: &RateLimitRequest,
-        trace_id: String,
+        metadata: &MetadataMap,
         until: Instant,
     ) -> Result<RateLimitResponse, DecisionError> {
-        let region = self.state.region.clone();
         let policy = self.state.admission.policy();
-        let plan = policy.as_ref().map(|policy| policy.plan());
-        let mut described =
-            DescribedRequest::read(&self.state.config.envoy, plan, region, &self.questions, request)
-                .map_err(DecisionError::Invalid)?;
-        described.request.user = self.state.config.access.spelling().optional(described.request.user.take());
-        described.details =
-            self.state.admission.make_details(v1::UsageDetails { trace_id, ..Default::default() });
-
-        if described.has_run() {
-            redact_request_model(&mut described.request);
-        } else if let Some(model) = &described.request.model
-            && let Err(error) = refuse_key_as_model(model.as_str())
-        {
-            return Ok(refuse_without_limit(described.shown.len(), &error));
-        }
-        let model_check =
-            policy.as_ref().map(|policy| check_model(policy, &mut described.request, &described.labels));
-        // What was used is booked, also with a model that is not allowed.
-        if let Some(Err(error)) = model_check
-            && !described.has_run()
+        let mut described = self
+            .describe(request, metadata, policy.as_deref(), &self.questions)
+            .map_err(DecisionError::Invalid)?;
+        if !described.has_run()
+            && let Err(error) = check_new_request(policy.as_deref(), &mut described)
         {
             return Ok(refuse_without_limit(described.shown.len(), &error));
         }
@@ -249,18 +263,19 @@ impl EnvoyService {
         }
     }
 
-    /// The answer to a call whose credential could not be checked. Anybody may have sent it, so it books nothing and uses no shard.
+    /// The answer to a call whose credential could not be checked. Anybody may have sent it, so it books nothing yet and uses no shard.
     fn answer_unchecked(
         &self,
         request: &RateLimitRequest,
+        metadata: &MetadataMap,
         error: &ErrorAnswer,
     ) -> Result<RateLimitResponse, Status> {
-        let EnvoyState { config, region, admission, .. } = &*self.state;
-        let policy = admission.policy();
-        let plan = policy.as_ref().map(|policy| policy.plan());
-        match DescribedRequest::read(&config.envoy, plan, region.clone(), &self.unchecked_questions, request)
-        {
-            Ok(described) if described.has_run() => Err(Status::unavailable(UNCHECKED)),
+        let admission = &self.state.admission;
+        match self.describe(request, metadata, admission.policy().as_deref(), &self.unchecked_questions) {
+            Ok(described) if described.has_run() => {
+                self.unchecked_usage.book_after_check(described, metadata.clone());
+                Err(Status::unavailable(UNCHECKED))
+            }
             Ok(described) if admission.passes_in_outage(&described.request) => {
                 if error.outage.is_some() {
                     admission.count_unchecked(OutageResult::Uncounted);
@@ -297,6 +312,14 @@ impl EnvoyService {
     }
 }
 
+/// Refuses a request that has not run yet, if it may not use its model.
+fn check_new_request(policy: Option<&Policy>, described: &mut DescribedRequest) -> Result<(), ErrorAnswer> {
+    if let Some(model) = &described.request.model {
+        refuse_key_as_model(model.as_str())?;
+    }
+    policy.map_or(Ok(()), |policy| check_model(policy, &mut described.request, &described.labels))
+}
+
 /// The path of Envoy's calls.
 const PATH: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
 
@@ -313,17 +336,19 @@ impl RateLimitService for EnvoyService {
             Ok(Access::Granted) => {}
             Ok(Access::Unchecked(error)) => {
                 count("unavailable");
-                return self.answer_unchecked(request.get_ref(), &error).map(Response::new);
+                return self
+                    .answer_unchecked(request.get_ref(), request.metadata(), &error)
+                    .map(Response::new);
             }
             Err(refused) => {
                 count("denied");
                 return Err(refused);
             }
         }
-        let trace_id = trace_id(request.metadata().as_ref()).unwrap_or_default().to_owned();
-        let span = crate::spans::request("POST", PATH, request.metadata().as_ref());
+        let metadata = request.metadata();
+        let span = crate::spans::request("POST", PATH, metadata.as_ref());
         let request = request.get_ref();
-        let (outcome, answer) = match self.decide(request, trace_id, until).instrument(span.clone()).await {
+        let (outcome, answer) = match self.decide(request, metadata, until).instrument(span.clone()).await {
             Ok(answer) if answer.overall_code() == Code::Ok => ("ok", Ok(answer)),
             Ok(answer) => ("over_limit", Ok(answer)),
             Err(DecisionError::Invalid(wrong)) => ("invalid", Ok(self.answer_invalid(request, &wrong))),

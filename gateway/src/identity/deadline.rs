@@ -12,12 +12,13 @@ use super::{Caller, CredentialLookup, Credentials};
 use crate::answer::ErrorAnswer;
 
 impl Credentials {
-    /// As [`Credentials::caller`], but waits for the ledger only `until` then. After that, the ledger's last answer about a key
-    /// counts. Its lookup goes on in the background, so that later requests find its result in the cache.
+    /// As [`Credentials::caller`], but gives up at `until`. If the ledger has not answered at `use_cache_at`, its last answer
+    /// about a key counts. The lookup goes on in the background, so that later requests find its result in the cache.
     pub(crate) async fn caller_until(
         self: &Arc<Self>,
         headers: &HeaderMap,
         peer: Option<&Peer>,
+        use_cache_at: Instant,
         until: Instant,
     ) -> Result<Arc<Caller>, ErrorAnswer> {
         let no_answer = || Err(ErrorAnswer::ledger_unavailable(&OutageCause::NoAnswer.into()));
@@ -29,15 +30,17 @@ impl Credentials {
             let key = key.to_owned();
             async move { credentials.identify_by_secret(&key).await }
         });
-        if let Ok(result) = timeout_at(until, &mut lookup).await {
+        if let Ok(result) = timeout_at(use_cache_at, &mut lookup).await {
             return result;
         }
         // The ceiling `credential_lookups` limits the number of these tasks.
-        tokio::spawn(lookup);
+        let lookup = tokio::spawn(lookup);
 
         let hash: [u8; 32] = Sha256::digest(key).into();
-        let last = self.callers.get(&hash).map(|cached| cached.lookup).filter(CredentialLookup::stays_valid);
-        last.map_or_else(no_answer, |last| self.check_lookup(last))
+        match self.callers.get(&hash).map(|cached| cached.lookup).filter(CredentialLookup::stays_valid) {
+            Some(last) => self.check_lookup(last),
+            None => timeout_at(until, lookup).await.ok().and_then(Result::ok).unwrap_or_else(no_answer),
+        }
     }
 }
 
@@ -63,17 +66,28 @@ mod tests {
         let bounds = BreakerSettings { deadline_ms: 600_000, ..BreakerSettings::default() };
         let breaker = LedgerBreaker::new(&bounds, Arc::default());
         let credentials = Arc::new(Credentials::new(&client, breaker, false, None));
-        let identify_after = async |lookup| {
+        let identify_after = async |lookup, until| {
             let old = CachedCaller { until: std::time::Instant::now(), doubted: 0, lookup };
             credentials.callers.insert(Sha256::digest("hf_edge").into(), old);
             let headers = HeaderMap::from_iter([(AUTHORIZATION, "Bearer hf_edge".parse().unwrap())]);
-            let caller = credentials.caller_until(&headers, None, Instant::now());
+            let caller = credentials.caller_until(&headers, None, Instant::now(), until);
             timeout(Duration::from_secs(30), caller).await.unwrap()
         };
 
         let edge = Arc::new(Caller::Gateway("edge".parse().unwrap()));
-        assert_eq!(identify_after(CredentialLookup::Caller(Arc::clone(&edge), None)).await.unwrap(), edge);
-        assert!(identify_after(CredentialLookup::Expired).await.unwrap_err().is_credential_expired());
-        assert_eq!(identify_after(CredentialLookup::Nobody).await.unwrap_err().code(), "limiter_unavailable");
+        let late = Instant::now() + Duration::from_secs(600);
+        assert_eq!(
+            identify_after(CredentialLookup::Caller(Arc::clone(&edge), None), late).await.unwrap(),
+            edge
+        );
+        assert!(identify_after(CredentialLookup::Expired, late).await.unwrap_err().is_credential_expired());
+
+        // Without such an answer, the ledger gets all of the time.
+        let soon = Instant::now() + Duration::from_millis(100);
+        assert_eq!(
+            identify_after(CredentialLookup::Nobody, soon).await.unwrap_err().code(),
+            "limiter_unavailable"
+        );
+        assert!(Instant::now() >= soon);
     }
 }

@@ -1,17 +1,19 @@
-//! Requests in an outage whose key the gateway has never seen, and so cannot check.
+//! Requests whose key the gateway has never seen, and cannot check because the ledger does not answer.
 
 use holdfast_gateway::{AccessMode, GatewayConfig};
 use holdfast_proto::ledger::credential::Holder;
 use serde_json::json;
+use tokio::time::timeout;
 
 use crate::admission::entry_points::PLAN;
 use crate::api::reservations::new_id;
 use crate::client::chat;
-use crate::cluster::eventually;
-use crate::envoy::client::{Code, EnvoyClient, problem, request};
+use crate::cluster::{TIMEOUT, eventually};
+use crate::envoy::client::{Code, EnvoyClient, RateLimitRequest, problem, request};
+use crate::envoy::holds::{self, hold, until_tokens};
 use crate::envoy::reports::count_tokens;
 use crate::relay::{Relay, Way};
-use crate::world::World;
+use crate::world::{World, plan};
 
 const UNKNOWN_KEY: [(&str, &str); 1] = [("authorization", "Bearer hf_never_used")];
 
@@ -19,6 +21,15 @@ fn require_keys(config: &mut GatewayConfig) {
     config.dev_identity = false;
     config.access.mode = AccessMode::Closed;
     config.traffic_round_ms = 20;
+}
+
+const EDGE_KEY: [(&str, &str); 1] = [("authorization", "Bearer hf_edge")];
+
+fn report(entries: &[(&str, &str)], tokens: u64) -> RateLimitRequest {
+    let mut report = request(&[&[("tenant", "acme"), ("usage", "tokens")], entries], 0);
+    report.descriptors[0].hits_addend = Some(tokens);
+    report.descriptors[1].hits_addend = Some(0);
+    report
 }
 
 /// Ends the outage, and returns the text of its event.
@@ -81,8 +92,7 @@ async fn envoy_gets_a_refusal_unless_the_route_passes_or_the_request_has_run() {
         assert_eq!(problem(&refusal)["code"], "limiter_unavailable");
     }
     assert_eq!(ask("open").await.unwrap_err().code(), tonic::Code::Unavailable);
-    let mut report = request(&[&[("tenant", "acme"), ("model", "closed")], &[("usage", "tokens")]], 0);
-    report.descriptors[1].hits_addend = Some(70);
+    let report = report(&[("model", "closed")], 70);
     assert_eq!(envoy.send_with(&UNKNOWN_KEY, report).await.unwrap_err().code(), tonic::Code::Unavailable);
     let event = end_outage(&mut world).await;
     assert!(event.contains("uncounted: 1, refused: 2"), "{event}");
@@ -116,4 +126,57 @@ async fn envoy_gets_its_answer_in_time_from_a_gateway_whose_ledger_is_silent() {
     // Each answer of the ledger comes after the gateway has answered Envoy.
     let passed = eventually("the key is known", async || ask_in_silence("Bearer hf_edge", "open").await.ok());
     assert_eq!(passed.await.overall_code(), Code::Ok);
+}
+
+/// Envoy reports usage only once, also to a gateway that has just started.
+#[tokio::test(flavor = "multi_thread")]
+async fn usage_waits_for_a_slow_check_of_its_key() {
+    let (world, relay) = Relay::world(&plan("", holds::LIMITS)).await;
+    world.set_key("edge", "hf_edge", Holder::Gateway).await;
+    let first = EnvoyClient::new(&world, count_tokens).await;
+    let hold = hold(&first, 600).await.unwrap();
+    first.stop().await;
+    let envoy = EnvoyClient::start(&world, |config| {
+        require_keys(config);
+        count_tokens(config);
+        config.endpoints = vec![relay.address.clone()];
+        config.envoy.deadline_ms = 100;
+    });
+    let envoy = envoy.await;
+    envoy.until_healthy().await;
+
+    relay.delay(Way::Answers);
+    for (key, entry, tokens) in [
+        (&UNKNOWN_KEY, ("holdfast_hold", hold.as_str()), 1),
+        (&UNKNOWN_KEY, ("user", "ann"), 5),
+        (&EDGE_KEY, ("holdfast_hold", hold.as_str()), 200),
+        (&EDGE_KEY, ("user", "ann"), 70),
+    ] {
+        envoy.send_with(key, report(&[entry], tokens)).await.unwrap_err();
+    }
+    relay.resume();
+    until_tokens(&world, (270, 0)).await;
+    envoy.stop().await;
+    assert_eq!(world.used("acme", "tokens").await, 270);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn usage_waits_through_an_outage_but_not_for_a_gateway_that_stops() {
+    let mut world = World::new(&plan("", holds::LIMITS)).await;
+    world.set_key("edge", "hf_edge", Holder::Gateway).await;
+    let envoy = EnvoyClient::start(&world, |config| {
+        require_keys(config);
+        count_tokens(config);
+        config.requests.drain_ms = 3_600_000;
+    });
+    let envoy = envoy.await;
+    envoy.until_healthy().await;
+    world.cluster.stop(0);
+    envoy.send_with(&EDGE_KEY, report(&[("user", "ann")], 70)).await.unwrap_err();
+    world.cluster.start(0);
+    until_tokens(&world, (70, 0)).await;
+
+    world.cluster.stop(0);
+    envoy.send_with(&UNKNOWN_KEY, report(&[("user", "ann")], 5)).await.unwrap_err();
+    timeout(TIMEOUT, envoy.stop()).await.unwrap();
 }

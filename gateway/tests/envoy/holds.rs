@@ -10,7 +10,7 @@ use crate::envoy::reports::count_tokens;
 use crate::envoy::shards::{ROUTE, adjust};
 use crate::world::{World, plan};
 
-const LIMITS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: month } }
+pub const LIMITS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: month } }
   requests: { scope: tenant, unit: requests, period: { limit: 1000, every: lifetime } }
 ";
 
@@ -21,14 +21,14 @@ async fn call(envoy: &EnvoyClient, hold: &str, tokens: u64) -> RateLimitResponse
 }
 
 /// What Envoy sends back at the end. `None` if the request was refused.
-async fn hold(envoy: &EnvoyClient, tokens: u64) -> Option<String> {
+pub async fn hold(envoy: &EnvoyClient, tokens: u64) -> Option<String> {
     match call(envoy, "new", tokens).await.dynamic_metadata?.fields.remove("holdfast_hold")?.kind {
         Some(Kind::StringValue(hold)) => Some(hold),
         other => panic!("{other:?}"),
     }
 }
 
-async fn until_tokens(world: &World, used_and_held: (u64, u64)) {
+pub async fn until_tokens(world: &World, used_and_held: (u64, u64)) {
     eventually("the tokens are booked", async || {
         let lines = world.ledger.quota("acme", None).await.ok()?.lines;
         lines

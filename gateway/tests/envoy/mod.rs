@@ -2,7 +2,7 @@
 
 mod at_once;
 pub mod client;
-mod holds;
+pub mod holds;
 mod limits;
 mod neighbours;
 mod outages;
