@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use holdfast_ceiling::Ceiling;
-use holdfast_client::admission::engine::tools::log_throttle::LogThrottle;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
@@ -22,26 +21,26 @@ pub(super) struct UncheckedUsage {
     waiting: Ceiling,
     /// Cancelled when the port closes.
     closed: CancellationToken,
-    log_throttle: LogThrottle,
 }
 
 impl UncheckedUsage {
     pub(super) fn new(state: Arc<EnvoyState>, closed: CancellationToken) -> Arc<Self> {
         let waiting = state.metrics.admission.ceilings.add("envoy_unchecked", ENVOY_UNCHECKED_MAX);
-        Arc::new(UncheckedUsage { state, waiting, closed, log_throttle: LogThrottle::default() })
+        Arc::new(UncheckedUsage { state, waiting, closed })
     }
 
     /// Books the usage in the background, if the credential in `metadata` turns out to be right.
     pub(super) fn book_after_check(self: &Arc<Self>, mut described: DescribedRequest, metadata: MetadataMap) {
         // The call has no share, since its tenant is only a claim.
         let Ok(permit) = self.waiting.take(None, 1) else {
-            return self.warn_of_loss("too many calls wait");
+            return self
+                .note_lost(&described, "its API key could not be checked, and too many such reports wait");
         };
         // Only an answer needs this list, and its length has no limit.
         described.shown = Vec::new();
         let unchecked = Arc::clone(self);
         self.state.tasks.spawn(async move {
-            if !unchecked.wait_for_access(&metadata).await {
+            if !unchecked.wait_for_access(&described, &metadata).await {
                 return;
             }
             let state = &unchecked.state;
@@ -54,14 +53,14 @@ impl UncheckedUsage {
     }
 
     /// Whether the credential is right. Asks until the ledger answers, and for the last time after the port has closed.
-    async fn wait_for_access(&self, metadata: &MetadataMap) -> bool {
+    async fn wait_for_access(&self, described: &DescribedRequest, metadata: &MetadataMap) -> bool {
         loop {
             let is_last = self.closed.is_cancelled();
             match access::check_again(&self.state, metadata).await {
                 Ok(Access::Granted) => return true,
                 Err(_) => return false,
                 Ok(Access::Unchecked(_)) if is_last => {
-                    self.warn_of_loss("the gateway stops");
+                    self.note_lost(described, "its API key could not be checked before the gateway stopped");
                     return false;
                 }
                 Ok(Access::Unchecked(_)) => {
@@ -71,9 +70,7 @@ impl UncheckedUsage {
         }
     }
 
-    fn warn_of_loss(&self, why: &'static str) {
-        if let Some(reports) = self.log_throttle.note_problem(why) {
-            tracing::warn!(reports, why, "usage of Envoy is lost, since its credential could not be checked");
-        }
+    fn note_lost(&self, described: &DescribedRequest, why: &str) {
+        self.state.reports.note_lost_report(&reports::usage(&self.state, described), why);
     }
 }

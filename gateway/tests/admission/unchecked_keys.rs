@@ -1,5 +1,6 @@
 //! Requests whose key the gateway has never seen, and cannot check because the ledger does not answer.
 
+use futures_util::future::join_all;
 use holdfast_gateway::{AccessMode, GatewayConfig};
 use holdfast_proto::ledger::credential::Holder;
 use serde_json::json;
@@ -179,4 +180,27 @@ async fn usage_waits_through_an_outage_but_not_for_a_gateway_that_stops() {
     world.cluster.stop(0);
     envoy.send_with(&UNKNOWN_KEY, report(&[("user", "ann")], 5)).await.unwrap_err();
     timeout(TIMEOUT, envoy.stop()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn usage_beyond_the_ceiling_counts_as_lost() {
+    let mut world = World::new(&plan("", holds::LIMITS)).await;
+    world.set_key("watch", "hf_watch", Holder::Observer).await;
+    let envoy = EnvoyClient::start(&world, |config| {
+        require_keys(config);
+        count_tokens(config);
+    });
+    let envoy = envoy.await;
+    envoy.until_healthy().await;
+    world.cluster.stop(0);
+    for _ in 0..101 {
+        join_all((0..100).map(|_| envoy.send_with(&UNKNOWN_KEY, report(&[("user", "ann")], 5)))).await;
+    }
+    world.cluster.start(0);
+    let lost = eventually("the loss is counted", async || {
+        let key = [("authorization", "Bearer hf_watch")];
+        Some(envoy.metric_with(&key, "holdfast_gateway_reports_lost_total").await).filter(|lost| *lost > 0)
+    });
+    assert_eq!(lost.await, 100);
 }

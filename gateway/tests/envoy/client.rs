@@ -112,9 +112,17 @@ impl EnvoyClient {
 
     /// The value of a metric, named with its labels.
     pub async fn metric(&self, name: &str) -> u64 {
+        self.metric_with(&[], name).await
+    }
+
+    pub async fn metric_with(&self, headers: &[(&str, &str)], name: &str) -> u64 {
         let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new());
         let http = http.build_http::<Full<Bytes>>();
-        let page = http.get(format!("http://{}/metrics", self.http).parse().unwrap()).await.unwrap();
+        let mut request = hyper::Request::get(format!("http://{}/metrics", self.http));
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let page = http.request(request.body(Full::default()).unwrap()).await.unwrap();
         let page = read(page).await.text;
         let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         value.map_or(0, |value| value.parse().unwrap())

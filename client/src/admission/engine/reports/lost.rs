@@ -22,7 +22,8 @@ pub(crate) struct LostUsage<'a> {
 }
 
 impl Reports {
-    pub(crate) fn note_lost_report(
+    /// Counts and logs a report that will never be booked.
+    pub fn note_lost_report(
         &self,
         UsageReport { report, labels, origin, .. }: &UsageReport,
         why: &str,
