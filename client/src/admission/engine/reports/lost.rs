@@ -23,11 +23,7 @@ pub(crate) struct LostUsage<'a> {
 
 impl Reports {
     /// Counts and logs a report that will never be booked.
-    pub fn note_lost_report(
-        &self,
-        UsageReport { report, labels, origin, .. }: &UsageReport,
-        why: &str,
-    ) {
+    pub fn note_lost_report(&self, UsageReport { report, labels, origin, .. }: &UsageReport, why: &str) {
         match origin {
             // The caller got no acknowledgement.
             Origin::Caller => return,
