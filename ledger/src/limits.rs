@@ -415,7 +415,7 @@ pub const ACT_TEXT_BYTES_MAX: usize = 1_024;
 /// Most open reservations. The book then refuses new ones; it never evicts.
 pub const RESERVATIONS_OPEN_MAX: usize = 4_000_000;
 
-/// Most reservations, open and remembered. The book then refuses new ones. At 170 bytes each this is 10 GiB. With the default id
+/// Most reservations, open and remembered. The book then refuses new ones. At 166 bytes each this is 10 GiB. With the default id
 /// window it is enough for 70 000 reservations a second, for ever.
 pub const RESERVATIONS_KEPT_MAX: usize = 64_000_000;
 

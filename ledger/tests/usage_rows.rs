@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::adjust::{Adjust, Adjustment};
 use holdfast_ledger::command::{Command, EntryHeader, PublishPlan, Request};
 use holdfast_ledger::credential::SecretHash;
+use holdfast_ledger::record::{Lane, LineageKey};
 use holdfast_ledger::shard::{
     CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder, ShardKeyId, ShardSubject,
 };
 use holdfast_ledger::usage::{AddRuns, BookingKind, Content, Run};
 use holdfast_ledger::{
-    Amounts, Answer, Book, Details, Labels, OtherNames, Plan, ReservationId, ShardId, Unit,
+    AdjustmentId, Amounts, Answer, Book, Details, Labels, OtherNames, Plan, ReservationId, ShardId, Unit,
 };
 
 const PLAN: &str = "schema: admissionBudget.v1
@@ -192,6 +194,42 @@ fn a_run_gets_the_route_of_any_name_of_its_model() {
         _ => None,
     });
     assert_eq!(routes.collect::<Vec<_>>(), ["chat", "strict"]);
+}
+
+#[test]
+fn the_bill_gets_the_whole_correction_of_a_shard_whose_usage_an_operator_removed() {
+    let book = &mut upgraded();
+    let actor = || "test".parse().unwrap();
+    let lineage = LineageKey {
+        limit: "tokens".parse().unwrap(),
+        tenant: Some("acme".parse().unwrap()),
+        user: None,
+        route: None,
+        model: None,
+        region: None,
+        lane: Lane::Enforced,
+    };
+    let adjust = Adjust {
+        id: AdjustmentId::from_parts(NOW_MS, 1),
+        lineage: Arc::new(lineage),
+        epoch_start_ms: None,
+        what: Adjustment::SetUsed(5),
+        actor: actor(),
+        reason: "an outage".into(),
+    };
+    apply(
+        book,
+        &[
+            Command::RaiseRules { rules_version: 16, actor: None },
+            close(0, 40),
+            Command::Adjust(adjust.into()),
+        ],
+    );
+
+    let Command::CloseShard(mut correction) = close(10, 0) else { unreachable!() };
+    correction.by = ShardCloser::Operator { actor: actor(), reason: "the provider's log".into() };
+    correction.unknown = Amounts::NONE;
+    assert_eq!(apply(book, &[Command::CloseShard(correction)]), [("shard", -30, -5)]);
 }
 
 #[test]

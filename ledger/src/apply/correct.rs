@@ -8,7 +8,7 @@ use crate::answer::{Answer, Correction, Estimate, Refusal};
 use crate::apply::CommandOutcome;
 use crate::apply::context::CommandContext;
 use crate::apply::settle::{check_reserved, state_after_settlement};
-use crate::book::{Book, BookReservation};
+use crate::book::{Book, BookReservation, Withheld, keep_largest_debt};
 use crate::command::Correct;
 use crate::dispute::Excess;
 use crate::exact::Exact;
@@ -63,14 +63,14 @@ impl Book {
         row.hold.remove_rate_legs(&mut legs);
         let breach = self.find_breach(&row, &actual, Some(&before));
         let disputed = row.excess();
-        let debt = self.correct_with_excess(&mut row, &legs, &before, &actual);
+        let (debt, withheld) = self.correct_with_excess(&mut row, &legs, &before, &actual);
         let at_ms = self.header.clock_ms;
         let revision = self.header.revision;
         let correction = Some(Correction { at_ms, revision, actual, debt });
         self.derived.sums.remove_reservation(&row);
         row.extras_mut().estimate = Some(Estimate { correction });
         let receipt = self.store_corrected_end(row_index, &mut row, state_after_settlement(&debt));
-        self.add_reservation_end_row(&row, Arc::clone(&receipt), (before, disputed), details);
+        self.add_reservation_end_row(&row, Arc::clone(&receipt), (before, disputed), &withheld, details);
         if let Some(breach) = breach {
             self.freeze_after_breach(&row, &breach, &actual);
         }
@@ -78,14 +78,14 @@ impl Book {
     }
 
     /// Books the difference on the legs. Less usage first takes back what was disputed, and more usage may be disputed too.
-    /// Returns the largest remaining debt of each unit.
+    /// Returns the largest remaining debt of each unit, and what was withheld.
     fn correct_with_excess(
         &mut self,
         row: &mut BookReservation,
         legs: &[Leg],
         before: &Amounts,
         actual: &Amounts,
-    ) -> Amounts {
+    ) -> (Amounts, Withheld) {
         let less = |unit: Unit| before.get(unit).unwrap_or(0).saturating_sub(actual.get(unit).unwrap_or(0));
         let id = row.id;
         let old = row.excess();
@@ -96,13 +96,25 @@ impl Book {
         let new = Excess::from_fn(|level, unit| {
             old.on(level, unit).minus(taken_back.on(level, unit)).plus(more.on(level, unit))
         });
-        let debt = self.book_by_level(legs, |book, leg, level| {
-            book.correct_legs(id, leg, &old.subtract_from(before, level), &new.subtract_from(actual, level))
-        });
+        let mut debts = Amounts::NONE;
+        let mut withheld = Withheld::NONE;
+        for leg in legs {
+            let level = self.leg_owner(leg);
+            let unit = self.lineages.get(leg.lineage).unit;
+            let booked =
+                |amounts: Amounts| if unit == Unit::Slots { 0 } else { amounts.get(unit).unwrap_or(0) };
+            let estimated = booked(old.subtract_from(before, level));
+            let used = booked(new.subtract_from(actual, level));
+            let kept = self.withhold(leg, estimated.saturating_sub(used), &mut withheld);
+            let debt = self.correct_leg(leg, estimated, used.plus(kept), id);
+            if debt > 0 {
+                keep_largest_debt(&mut debts, unit, debt);
+            }
+        }
         row.extras_mut().disputed = (new != Excess::NONE).then(|| Box::new(new));
         self.reduce_dispute(row, &taken_back);
         self.book_as_disputed(row, &more);
-        debt
+        (debts, withheld)
     }
 }
 

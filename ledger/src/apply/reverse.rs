@@ -109,14 +109,12 @@ impl Book {
         let row_index = self.find_lineage_for_recorded_leg(leg)?;
         self.note_lineage(row_index);
         let is_in_epoch = self.is_in_epoch(row_index, leg);
-        let held_before = self.held_on_earlier_accounts(row_index, self.lineages.get(row_index));
+        // An operator may have corrected the same usage.
+        let amount = if is_in_epoch { self.clamp_to_settled(row_index, amount) } else { amount };
         let lineage = self.lineages.get_mut(row_index);
         let sink = &mut self.entry.sink;
         // In the running epoch, the refund lowers the usage. After the epoch has ended, it only repays debt.
         let changed = if is_in_epoch {
-            // An operator may have corrected the same usage.
-            let amount =
-                amount.min(saturate(u128::try_from(lineage.settled_usage(held_before)).unwrap_or(0)));
             lineage.refund(amount.into(), sink);
             Some(Leg { lineage: row_index, account: lineage.current.number, amount })
         } else {

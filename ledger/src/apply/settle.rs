@@ -13,6 +13,7 @@ use crate::dispute::Excess;
 use crate::event::EventKind;
 use crate::exact::Exact;
 use crate::ids::LimitId;
+use crate::ids::ReservationId;
 use crate::labels::{KEY, Labels, LineageId};
 use crate::limits::FREEZES_PER_TENANT_MAX;
 use crate::plan::{LabelSource, Level, Route};
@@ -86,9 +87,7 @@ impl Book {
             self.end_legs(id, legs, &actual)
         } else {
             row.extras_mut().disputed = Some(Box::new(excess));
-            let debts = self.book_by_level(legs, |book, leg, level| {
-                book.end_legs(id, leg, &excess.subtract_from(&actual, level))
-            });
+            let debts = self.end_legs_without_excess(id, legs, &actual, &excess);
             self.book_as_disputed(row, &excess);
             debts
         };
@@ -103,17 +102,18 @@ impl Book {
         applied
     }
 
-    /// Books each leg by itself, with the level of its owner.
-    /// `book` and this function return the largest remaining debt of each unit.
-    pub(super) fn book_by_level(
+    /// Ends each leg with the usage that its owner does not dispute. Returns the largest remaining debt of each unit.
+    fn end_legs_without_excess(
         &mut self,
+        id: ReservationId,
         legs: &[Leg],
-        book: impl Fn(&mut Book, &[Leg], Level) -> Amounts,
+        actual: &Amounts,
+        excess: &Excess,
     ) -> Amounts {
         let mut debts = Amounts::NONE;
         for leg in legs {
-            let level = self.leg_owner(leg);
-            for (unit, debt) in book(self, std::slice::from_ref(leg), level).iter() {
+            let undisputed = excess.subtract_from(actual, self.leg_owner(leg));
+            for (unit, debt) in self.end_legs(id, std::slice::from_ref(leg), &undisputed).iter() {
                 keep_largest_debt(&mut debts, unit, debt.into());
             }
         }

@@ -117,6 +117,7 @@ pub use snapshot::BookSnapshot;
 pub use snapshot::retained::Retained;
 
 pub(crate) use accounts::touch::keep_largest_debt;
+pub(crate) use accounts::withheld::Withheld;
 pub(crate) use neighbours::{Breach, Ceiling, RowKind};
 pub(crate) use plans::calendars::MissingEpochBounds;
 pub(crate) use plans::generations::has_matching_scope;

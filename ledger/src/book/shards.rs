@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::book::accounts::lineage::shards::ShardLegEnd;
 use crate::book::store::bytes::{RowBytes, pack_pair};
 use crate::book::store::table::Row;
-use crate::book::{Book, MissingEpochBounds};
+use crate::book::{Book, MissingEpochBounds, Withheld};
 use crate::event::EventKind;
 use crate::exact::Exact;
 use crate::ids::{GatewayName, ModelName, RegionName, RouteName, ShardId};
@@ -233,20 +233,23 @@ impl Book {
         let generation = row.generation;
         let was_lent = Unit::ALL.map(|unit| ends && row.returns_unused(unit));
         let has_returned_slots = row.slot_return == SlotReturn::Done;
+        let mut withheld = Withheld::NONE;
         for leg in &legs {
             let unit = self.lineages.get(leg.lineage).unit;
             if unit == Unit::Slots && has_returned_slots {
                 continue;
             }
-            let of_unit = |amounts: &Amounts| u128::from(amounts.get(unit).unwrap_or(0));
+            let returned = back.get(unit).unwrap_or(0);
+            // What an open shard returns has never counted as settled.
+            let kept = if ends { 0 } else { self.withhold(leg, returned, &mut withheld) };
             let end = ShardLegEnd {
                 allocated: if was_lent[unit as usize] { u128::from(leg.amount) } else { 0 },
-                back: of_unit(back),
-                over: of_unit(over),
+                back: returned.minus(kept).into(),
+                over: over.get(unit).unwrap_or(0).into(),
             };
             self.end_shard_leg(leg, end, generation);
         }
-        self.add_shard_end(row_index, back, over, ends);
+        self.add_shard_end(row_index, back, over, ends, &withheld);
     }
 
     fn end_shard_leg(&mut self, leg: &Leg, end: ShardLegEnd, generation: u64) {

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::answer::Receipt;
 use crate::book::store::bytes::RowBytes;
-use crate::book::{Book, BookReservation, BookSnapshot};
+use crate::book::{Book, BookReservation, BookSnapshot, Withheld};
 use crate::dispute::Excess;
 use crate::exact::Exact;
 use crate::ids::ReservationId;
@@ -117,6 +117,7 @@ impl Book {
         row: &BookReservation,
         receipt: Arc<Receipt>,
         before: (Amounts, Excess),
+        withheld: &Withheld,
         details: &Details,
     ) {
         // A reservation on a provider's quota gets no row. The tenant's reservation for the same request has one.
@@ -138,7 +139,7 @@ impl Book {
             if owner == Level::Tenant {
                 levels[leg_receipt.unit as usize] = owner;
             }
-            self.add_leg(&leg, change(owner, leg_receipt.unit), (0, 0));
+            self.add_leg(&leg, change(owner, leg_receipt.unit).plus(withheld.on(&leg).into()), (0, 0));
         }
         self.add_row(
             Content::Ended(receipt),
@@ -156,13 +157,21 @@ impl Book {
         self.add_row(Content::Booking(Box::new(booking)), change, details);
     }
 
-    /// Adds the row of a shard that ends or is corrected. The arguments are those of [`Book::end_shard_legs`].
-    pub(crate) fn add_shard_end(&mut self, row_index: u32, back: &Amounts, over: &Amounts, ends: bool) {
+    /// Adds the row of a shard that ends or is corrected, without what was withheld. The other arguments are those of [`Book::end_shard_legs`].
+    pub(crate) fn add_shard_end(
+        &mut self,
+        row_index: u32,
+        back: &Amounts,
+        over: &Amounts,
+        ends: bool,
+        withheld: &Withheld,
+    ) {
         let shard = self.shards.get(row_index).clone();
         let legs_before = self.entry.rows.legs.len();
         for leg in &shard.legs {
             let unit = self.lineages.get(leg.lineage).unit;
-            let of_shard = (if ends { leg.amount } else { 0 }, back.get(unit).unwrap_or(0));
+            let returned = back.get(unit).unwrap_or(0).minus(withheld.on(leg));
+            let of_shard = (if ends { leg.amount } else { 0 }, returned);
             self.add_leg(leg, amount(over, unit), of_shard);
         }
         // Requests that were served from the shard and have their own rows (`in_runs`) must not count again.

@@ -48,7 +48,10 @@ impl Model {
             }
             let (old, new) = self.dispute(known.id, key, was.unwrap_or(0).saturating_sub(is), more);
             let fact = match was {
-                Some(was) => Fact::Correct(known.id, was - old, is - new, known.receipt.generation),
+                Some(was) => {
+                    let kept = self.withhold(known.id, key, (was - old).saturating_sub(is - new));
+                    Fact::Correct(known.id, was - old, is - new + kept, known.receipt.generation)
+                }
                 None => Fact::End(known.id, is - new, known.receipt.generation),
             };
             self.log.push((now, Happening::Leg(key.clone(), fact)));
@@ -62,6 +65,16 @@ impl Model {
             self.freeze_subject(&known);
         }
         debt
+    }
+
+    /// The part of a correction that does not return to a leg.
+    fn withhold(&mut self, id: ReservationId, key: &Key, returned: u64) -> u64 {
+        let spent = self.balance(key, self.clock_ms).spent_in_running_epoch_of(id);
+        let kept = spent.map_or(0, |spent| returned.saturating_sub(u64::try_from(spent).unwrap_or(u64::MAX)));
+        let is_removal = |(_, happening): &(u64, Happening)| matches!(happening, Happening::Leg(on, Fact::Usage(..0, _)) if on == key);
+        assert!(kept == 0 || self.log.iter().any(is_removal), "{kept} withheld at {key} without an operator");
+        self.withheld.insert((id, key.clone()), kept);
+        kept
     }
 
     /// Takes back `less` of what a leg has disputed, and adds `more`. Returns the sum before and after.

@@ -57,6 +57,8 @@ pub struct Balance {
     pub spent: i128,
     /// Debt of earlier epochs repaid in this one.
     pub earlier_repaid: i128,
+    /// Debt that was repaid with what came back to an ended epoch, by the epoch that was running then.
+    late_repaid: BTreeMap<u64, i128>,
     /// The earliest generation that made a part of the debt. Undefined without debt.
     pub owed_since: u64,
     /// A bucket's exact level times `per_ms`; negative: debt.
@@ -151,6 +153,12 @@ impl Balance {
         ended.filter(|(_, used, held)| *used != 0 || *held != 0).collect()
     }
 
+    /// What a budget has spent, if an ended reservation belongs to its running epoch.
+    pub fn spent_in_running_epoch_of(&self, id: ReservationId) -> Option<i128> {
+        let (start, _) = self.epoch?;
+        (self.ended.get(&id) == Some(&start)).then_some(self.spent)
+    }
+
     fn key(&self) -> u64 {
         self.epoch.map_or(self.incarnation, |(start, _)| start)
     }
@@ -232,6 +240,18 @@ impl Balance {
         self.overdraft.insert(self.key(), here - amount);
     }
 
+    /// Repays debt with what has come back to an ended epoch.
+    fn repay_late(&mut self, epoch: u64, amount: i128) {
+        *self.overdraft.entry(epoch).or_default() -= amount;
+        *self.late_repaid.entry(self.key()).or_default() += amount;
+    }
+
+    /// The most that can be available. If an ended epoch has repaid debt, and the usage that made this debt comes back, the repaid
+    /// amount is available too.
+    pub fn most_available(&self) -> i128 {
+        self.gives + self.late_repaid.get(&self.key()).copied().unwrap_or_default()
+    }
+
     /// Advances in steps from one end of a boost to the next.
     fn pass(&mut self, from: u64, to: u64) {
         let mut from = from;
@@ -295,7 +315,7 @@ impl Balance {
             *spent -= back;
             self.repay(owed.min(back));
         } else {
-            *self.overdraft.entry(epoch).or_default() -= owed.min(amount);
+            self.repay_late(epoch, owed.min(amount));
         }
     }
 
@@ -503,7 +523,7 @@ impl Balance {
                 if epoch == self.key() {
                     self.repay(repaid);
                 } else {
-                    *self.overdraft.entry(epoch).or_default() -= repaid;
+                    self.repay_late(epoch, repaid);
                 }
             }
             Some(Rule::Period { .. }) | None => {

@@ -40,6 +40,8 @@ pub struct Model {
     pub adjustments: Vec<(Adjust, Key, Verdict, u64)>,
     /// Every reservation that was ever settled, with its usage.
     pub booked: BTreeMap<ReservationId, (Reservation, Amounts)>,
+    /// What a budget has not got back of a correction, because its usage was 0 by then.
+    pub withheld: BTreeMap<(ReservationId, Key), u64>,
     /// All reversals, each with its booking.
     pub reversals: Vec<(ReservationId, Part)>,
     pub frozen: BTreeSet<Subject>,

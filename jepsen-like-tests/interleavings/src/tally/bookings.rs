@@ -72,10 +72,13 @@ impl Balance {
         self.book(stretch, i128::from(lent), i128::from(used), before);
     }
 
-    /// Corrects the usage of a hold from `stretch`, from `before` to `actual`.
+    /// Corrects the usage of a hold from `stretch`, from `before` to `actual`. A total's usage does not fall below 0.
     pub fn correct(&mut self, stretch: u32, before: u64, actual: u64) {
+        let before = i128::from(before);
+        let is_running_total = self.shape == Shape::Total && stretch >= self.epoch_first;
+        let least = if is_running_total { before - self.settled_usage() } else { 0 };
         let available = self.available();
-        self.book(stretch, i128::from(before), i128::from(actual), available);
+        self.book(stretch, before, i128::from(actual).max(least), available);
     }
 
     /// Replaces the amount `held` with the amount `spent`. `before` is what was available before this change.

@@ -10,3 +10,4 @@ mod reversals;
 pub(super) mod statement_rows;
 pub(super) mod statements;
 pub(super) mod touch;
+pub(super) mod withheld;

@@ -197,29 +197,9 @@ impl Book {
         self.lineages.get_mut(leg.lineage).note_debt(debt_before, generation);
     }
 
-    /// Books the difference between an estimate and the real usage on the legs of a settled reservation, whose lineages were
-    /// touched. Returns the largest remaining debt of each unit.
-    pub(crate) fn correct_legs(
-        &mut self,
-        id: ReservationId,
-        legs: &[Leg],
-        before: &Amounts,
-        actual: &Amounts,
-    ) -> Amounts {
-        let mut debts = Amounts::NONE;
-        for leg in legs {
-            let unit = self.lineages.get(leg.lineage).unit;
-            let booked =
-                |amounts: &Amounts| if unit == Unit::Slots { 0 } else { amounts.get(unit).unwrap_or(0) };
-            let debt = self.correct_leg(leg, booked(before), booked(actual), id);
-            if debt > 0 {
-                keep_largest_debt(&mut debts, unit, debt);
-            }
-        }
-        debts
-    }
-
-    fn correct_leg(&mut self, leg: &Leg, before: u64, actual: u64, id: ReservationId) -> u128 {
+    /// Books the difference between an estimate and the real usage on a leg of a settled reservation, whose lineage was touched.
+    /// Returns the remaining debt.
+    pub(crate) fn correct_leg(&mut self, leg: &Leg, before: u64, actual: u64, id: ReservationId) -> u128 {
         let debt_before = self.lineages.get(leg.lineage).debt;
         if self.lineages.get(leg.lineage).current.number == leg.account {
             let row = self.lineages.get_mut(leg.lineage);

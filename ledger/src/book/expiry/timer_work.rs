@@ -8,7 +8,7 @@ use crate::answer::{Answer, Receipt, State};
 use crate::apply::CommandOutcome;
 use crate::book::store::entry::TimerWork;
 use crate::book::store::prefetch::next_group;
-use crate::book::{Book, BookReservation, Ceiling, MissingEpochBounds};
+use crate::book::{Book, BookReservation, Ceiling, MissingEpochBounds, Withheld};
 use crate::dispute::Excess;
 use crate::event::Effect;
 use crate::exact::Exact;
@@ -220,7 +220,8 @@ impl Book {
             self.entry.effects.push(Effect::Ended(Arc::clone(&receipt)));
         }
         if self.is_recording() {
-            self.add_reservation_end_row(row, Arc::clone(&receipt), (Amounts::NONE, Excess::NONE), details);
+            let before = (Amounts::NONE, Excess::NONE);
+            self.add_reservation_end_row(row, Arc::clone(&receipt), before, &Withheld::NONE, details);
         }
         Answer::Reservation(receipt).into()
     }

@@ -29,7 +29,7 @@ impl Model {
                 return Err(format!("C6 of the model at {key}: {balance:?}"));
             }
             let capped = !matches!(balance.rule, Some(Rule::Unlimited { .. }) | None);
-            if capped && balance.available > balance.gives {
+            if capped && balance.available > balance.most_available() {
                 return Err(format!("C7 or C8 of the model at {key}: {balance:?}"));
             }
         }

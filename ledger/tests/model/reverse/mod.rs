@@ -40,7 +40,9 @@ impl Model {
         let cost = |unit| {
             let mut billed = known.legs.iter().filter(|(key, _)| !known.rates.contains(key));
             let tenants = billed.find(|(key, _)| key.level() == Level::Tenant && self.units[key] == unit);
-            tenants.map_or(used.get(unit).unwrap_or(0), |(key, _)| self.spent_on(key, known.id))
+            tenants.map_or(used.get(unit).unwrap_or(0), |(key, _)| {
+                self.spent_on(key, known.id) - self.withheld.get(&(known.id, key.clone())).unwrap_or(&0)
+            })
         };
         let taken = |unit| earlier.iter().filter_map(|part| part.returned.get(unit)).sum::<u64>();
         let before = amounts_of(|unit| cost(unit) - taken(unit));

@@ -178,8 +178,8 @@ impl Columns {
 }
 
 impl Lineage {
-    /// The running epoch's usage over all its accounts: `used` in C7. Negative if an operator and a receipt both corrected the
-    /// same usage.
+    /// The running epoch's usage over all its accounts: `used` in C7. Before `WITHHELD_RETURNS`, it became negative if an
+    /// operator and a receipt both corrected the same usage.
     pub(crate) fn used(&self) -> i128 {
         self.past_used.plus(self.current.columns.used())
     }
