@@ -38,6 +38,10 @@ pub enum Fact {
     EndBoost(AdjustmentId),
 }
 
+/// An epoch: the lineage's `incarnation`, and the start. The start alone is not enough, since a month may begin anew after a day
+/// that had the same start.
+type EpochKey = (u64, u64);
+
 /// The state of a lineage at an instant.
 #[derive(Clone, Debug, Default)]
 pub struct Balance {
@@ -58,7 +62,7 @@ pub struct Balance {
     /// Debt of earlier epochs repaid in this one.
     pub earlier_repaid: i128,
     /// Debt that was repaid with what came back to an ended epoch, by the epoch that was running then.
-    late_repaid: BTreeMap<u64, i128>,
+    late_repaid: BTreeMap<EpochKey, i128>,
     /// The earliest generation that made a part of the debt. Undefined without debt.
     pub owed_since: u64,
     /// A bucket's exact level times `per_ms`; negative: debt.
@@ -68,20 +72,20 @@ pub struct Balance {
     /// What a bucket lacked when it was lowered and cannot show, the ms that this took to refill, and how many of them are left.
     hidden: (i128, i128, i128),
     is_bucket: bool,
-    /// How often a bucket's limit came back after it was withdrawn. What was held before counts like that of an earlier epoch.
+    /// How often a bucket came back after it was withdrawn, or a calendar began at once. What was held before is of an earlier epoch.
     incarnation: u64,
     /// Calendar of the running epoch.
     calendar: Option<Arc<Calendar>>,
     /// Overdraft issued minus repaid, by epoch.
-    overdraft: BTreeMap<u64, i128>,
+    overdraft: BTreeMap<EpochKey, i128>,
     /// Open holds, with the epoch in which they were made.
-    open: BTreeMap<ReservationId, (u64, i128)>,
+    open: BTreeMap<ReservationId, (EpochKey, i128)>,
     /// Ended holds, with the epoch in which they were made.
-    ended: BTreeMap<ReservationId, u64>,
+    ended: BTreeMap<ReservationId, EpochKey>,
     /// Held and spent by epoch.
-    usage: BTreeMap<u64, (i128, i128)>,
+    usage: BTreeMap<EpochKey, (i128, i128)>,
     /// What operators granted minus what they took, by epoch.
-    given: BTreeMap<u64, i128>,
+    given: BTreeMap<EpochKey, i128>,
     /// Boosts that run: id, amount, end.
     boosts: Vec<(AdjustmentId, i128, u64)>,
     /// The most that may be asked at once.
@@ -148,19 +152,24 @@ impl Balance {
     /// Usage of ended epochs: start, used, held. Empty without epochs.
     pub fn ended(&self, at_ms: u64) -> Vec<(u64, i128, i128)> {
         let Some((running, end)) = self.epoch else { return Vec::new() };
-        let ended = self.usage.iter().filter(|(start, _)| **start != running || end <= at_ms);
-        let ended = ended.map(|(start, (held, spent))| (*start, *spent, *held));
+        let mut ended: BTreeMap<u64, (i128, i128)> = BTreeMap::new();
+        for ((_, start), (held, spent)) in
+            self.usage.iter().filter(|((_, start), _)| *start != running || end <= at_ms)
+        {
+            let sum = ended.entry(*start).or_default();
+            *sum = (sum.0 + spent, sum.1 + held);
+        }
+        let ended = ended.into_iter().map(|(start, (spent, held))| (start, spent, held));
         ended.filter(|(_, used, held)| *used != 0 || *held != 0).collect()
     }
 
     /// What a budget has spent, if an ended reservation belongs to its running epoch.
     pub fn spent_in_running_epoch_of(&self, id: ReservationId) -> Option<i128> {
-        let (start, _) = self.epoch?;
-        (self.ended.get(&id) == Some(&start)).then_some(self.spent)
+        (self.epoch.is_some() && self.ended.get(&id) == Some(&self.key())).then_some(self.spent)
     }
 
-    fn key(&self) -> u64 {
-        self.epoch.map_or(self.incarnation, |(start, _)| start)
+    fn key(&self) -> EpochKey {
+        (self.incarnation, self.epoch.map_or(0, |(start, _)| start))
     }
 
     /// New debt belongs to the earliest generation that made a part of it.
@@ -241,7 +250,7 @@ impl Balance {
     }
 
     /// Repays debt with what has come back to an ended epoch.
-    fn repay_late(&mut self, epoch: u64, amount: i128) {
+    fn repay_late(&mut self, epoch: EpochKey, amount: i128) {
         *self.overdraft.entry(epoch).or_default() -= amount;
         *self.late_repaid.entry(self.key()).or_default() += amount;
     }
@@ -310,12 +319,12 @@ impl Balance {
     fn reverse(&mut self, epoch: u64, amount: i128, now: u64) {
         let owed = self.owed();
         if self.epoch.is_some_and(|(start, end)| start == epoch && now < end) {
-            let spent = &mut self.usage.entry(epoch).or_default().1;
+            let spent = &mut self.usage.entry(self.key()).or_default().1;
             let back = amount.min(*spent);
             *spent -= back;
             self.repay(owed.min(back));
         } else {
-            self.repay_late(epoch, owed.min(amount));
+            self.repay_late((self.incarnation, epoch), owed.min(amount));
         }
     }
 
@@ -382,6 +391,8 @@ impl Balance {
             _ => None,
         };
         let Some(calendar) = &self.calendar else { return true };
+        // Only the sum over ended epochs matters. An entry for each would make a long debt slow to replay.
+        self.overdraft = BTreeMap::from([(self.key(), self.overdraft.values().sum())]);
         self.epoch = Some((at, epoch_at(calendar, at).1));
         self.carried_in = carry;
         self.earlier_repaid = 0;
@@ -466,6 +477,7 @@ impl Balance {
     fn enter_calendar(&mut self, calendar: &Arc<Calendar>, at: u64) {
         let endless = |end| end == u64::MAX && calendar.period != Period::Lifetime;
         if self.epoch.is_none_or(|(_, end)| end <= at || endless(end)) {
+            self.incarnation += 1;
             self.epoch = Some(epoch_at(calendar, at));
             self.calendar = Some(Arc::clone(calendar));
             (self.carried_in, self.earlier_repaid) = (0, 0);
@@ -498,7 +510,7 @@ impl Balance {
     }
 
     /// Changes held and spent in the epoch of a hold. `held` is the amount that was held for `used`.
-    fn account(&mut self, epoch: u64, (held, used): (i128, i128), change: (i128, i128)) {
+    fn account(&mut self, epoch: EpochKey, (held, used): (i128, i128), change: (i128, i128)) {
         let (free, owed) = (self.free(), self.owed());
         let usage = self.usage.entry(epoch).or_default();
         usage.0 += change.0;
