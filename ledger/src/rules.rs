@@ -36,7 +36,8 @@
 //! |   | rates hold and book `rate_tokens`, may have `counts`, and their debt makes no event; a short deadline for attempts with slots |
 //! | 16 | the tier of a budget of tokens or money counts what is spent, and not what other requests hold;
 //! |   | a new value of a caller's label displaces an idle one; rows for refusals at a ceiling; a row has its tenant's tier;
-//! |   | a lowered bucket remembers what it lacked; idempotency keys of adjustments; corrections stop at a usage of 0 |
+//! |   | a lowered bucket remembers what it lacked; idempotency keys of adjustments; corrections stop at a usage of 0;
+//! |   | a refusal has a wait even if that ends after the known epochs of another limit |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -300,6 +301,9 @@ pub(crate) const ADJUSTMENT_KEYS: u32 = 16;
 
 /// A correction, or the late report of a shard, does not take the usage of a budget below 0.
 pub(crate) const WITHHELD_RETURNS: u32 = 16;
+
+/// The wait of a refusal needs the later epochs of only those limits that may give less by then.
+pub(crate) const LONG_WAITS: u32 = 16;
 
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: USAGE_RECORD, what: Cow::Borrowed("the usage record") };

@@ -145,8 +145,9 @@ impl<'s> Run<'s> {
             rules_version: (self.index == 1).then_some(RULES_VERSION_MAX),
         };
         let difference = |at: usize, text: String| Difference { step: first + at, text };
-        // A preview does not have the epoch bounds that come with the entry.
-        let preview = if header.epoch_bounds.is_empty() { self.preview(commands[0].as_ref()) } else { None };
+        // A preview does not have the epoch bounds or the rules version that come with the entry.
+        let is_plain = header.epoch_bounds.is_empty() && header.rules_version.is_none();
+        let preview = if is_plain { self.preview(commands[0].as_ref()) } else { None };
         self.book.begin_entry(&header);
         self.twin.begin_entry(&header);
         self.observer.begin_entry(&header);

@@ -347,7 +347,7 @@ impl Balance {
     /// Advances without the end of a boost: refill, and every roll on the way.
     fn pass_evenly(&mut self, from: u64, to: u64) {
         if let Some((amount, per_ms, burst)) = self.pace() {
-            let refilled = self.level + i128::from(to - from) * amount;
+            let refilled = self.level.saturating_add(i128::from(to - from).saturating_mul(amount));
             // The whole milliseconds whose refill is not needed.
             let spare = refilled - burst * per_ms;
             let full_ms = if spare < 0 { 0 } else { spare.checked_div(amount).unwrap_or(i128::MAX) };

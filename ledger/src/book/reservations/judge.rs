@@ -11,7 +11,7 @@ use crate::ids::LimitId;
 use crate::limits::{BOOSTS_PER_LINEAGE_MAX, LIMITS_PER_PLAN_MAX, SLOT_RETRY_MS};
 use crate::plan::{Ladder, Level, Rule};
 use crate::record::{Freeze, FreezeCause, Header, LimitKind, Lineage};
-use crate::rules::SPENT_TIERS;
+use crate::rules::{LONG_WAITS, SPENT_TIERS};
 use crate::unit::{Amounts, Unit};
 
 /// What a request needs of one lineage.
@@ -82,7 +82,12 @@ pub(crate) fn judge<'a>(
     }
     let Some((_, refusal, lineage)) = first else { return Ok(tier) };
     if requests.clone().any(|request| gives_less_later(request.lineage)) {
-        retry_at_ms = retry_at_ms.and_then(|at_ms| find_time_when_all_fit(requests, at_ms, calendars));
+        let may_refuse_later = requests.filter(|request| {
+            header.rules_version < LONG_WAITS
+                || (request.amount.is_some() && gives_less_later(request.lineage))
+        });
+        retry_at_ms =
+            retry_at_ms.and_then(|at_ms| find_time_when_all_fit(may_refuse_later, at_ms, calendars));
     }
     let rejection = Rejection {
         generation,
