@@ -36,6 +36,10 @@ fn is_at_most(lower: &Rule, higher: &Rule) -> bool {
     }
 }
 
+fn is_bucket_of_nothing(balance: &Balance) -> bool {
+    matches!(balance.rule, Some(Rule::Bucket { .. })) && balance.gives == 0
+}
+
 /// What a budget has used of a boost stays a gift when the boost ends. Under a lower limit, more of the same usage falls on the boost.
 fn count_ended_boosts(facts: &[(u64, Fact)], window: &RangeInclusive<u64>) -> i128 {
     let mut sum = 0;
@@ -96,6 +100,8 @@ fn check_lineage(facts: &[(u64, Fact)]) -> Result<bool, String> {
                 }
                 Fact::Rule(Some(lower), _) if is_at_most(lower, rule) => {}
                 Fact::Rule(..) => break,
+                // An operator can take only what a bucket has. So nothing was taken, and nothing is undone.
+                Fact::Capacity(..0) if is_bucket_of_nothing(&Balance::of(&facts[..last], *when)) => {}
                 _ => without.push((*when, fact.clone())),
             }
         }
