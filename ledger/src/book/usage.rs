@@ -157,7 +157,8 @@ impl Book {
         self.add_row(Content::Booking(Box::new(booking)), change, details);
     }
 
-    /// Adds the row of a shard that ends or is corrected, without what was withheld. The other arguments are those of [`Book::end_shard_legs`].
+    /// Adds the row of a shard that ends or is corrected. What was `withheld` does not return to its leg. The other arguments are
+    /// those of [`Book::end_shard_legs`].
     pub(crate) fn add_shard_end(
         &mut self,
         row_index: u32,
