@@ -104,13 +104,14 @@ impl LimiterState {
         if self.closing.is_cancelled() {
             return Err(limiter_closed_error());
         }
-        let Some(policy) = self.admission.wait_for_policy().await else {
-            return Err(outage_error(self.admission.breaker().explain_missing_plan()));
-        };
-        self.prepare(checked, &policy)?;
-        let CheckedRequest { request, labels, key, .. } = &*checked;
+        let unprepared = checked.request.clone();
         let mut waiter = AdmissionWaiter::new(checked.wait);
         loop {
+            let Some(policy) = self.admission.wait_for_policy().await else {
+                return Err(outage_error(self.admission.breaker().explain_missing_plan()));
+            };
+            self.prepare(checked, &policy)?;
+            let CheckedRequest { request, labels, key, .. } = &*checked;
             let reserve =
                 ReserveOptions { wait: waiter.next_wait_option(), ..ReserveOptions::default() }.into_shared();
             let options = AdmitOptions {
@@ -132,6 +133,8 @@ impl LimiterState {
                 () = self.closing.cancelled() => return Err(limiter_closed_error()),
                 () = caller.closed() => return Err(limiter_closed_error()),
             }
+            // The plan may have changed, so the next ask gets its price and its model's names anew.
+            checked.request = unprepared.clone();
         }
     }
 

@@ -1,6 +1,8 @@
 //! A request that waits is judged by the current credentials, plan and upstreams.
 
-use holdfast_client::{Request, Reservation, v1};
+use std::time::Duration;
+
+use holdfast_client::{CallError, ErrorReason, Request, Reservation, Unit, v1};
 use holdfast_gateway::GatewayConfig;
 use holdfast_oidc::testing::Provider;
 use holdfast_proto::ledger::command::{Freeze, RemoveCredential};
@@ -14,6 +16,7 @@ use super::lines::{
 use super::providers::name_upstreams;
 use crate::client::Answer;
 use crate::cluster::{Cluster, eventually};
+use crate::limiter;
 use crate::record::rows;
 use crate::world::{RunningGateway, World, plan};
 
@@ -166,13 +169,54 @@ async fn a_waiting_request_follows_a_reload_that_removes_its_upstream() {
     assert_eq!(world.seen.count(), 2);
 }
 
+fn plan_with_price(price: u64) -> String {
+    let money = "  money: { scope: tenant, unit: micros, period: { limit: 100 EUR, every: lifetime } }\n";
+    let prices = format!("prices: {{ models: {{ large: {{ input: 0 EUR, output: {price} EUR }} }} }}\n");
+    plan("", &format!("{SLOT}{money}{prices}"))
+}
+
+/// Lets a request of a `Limiter` wait at a price of 1, until the limiter has read a plan with a price of 10 and with
+/// `addition`. Returns the money that the request then holds.
+async fn wait_on_a_limiter_through_a_publish(addition: &str) -> Result<Option<u64>, CallError> {
+    let world = World::new(&plan_with_price(1)).await;
+    let limiter = limiter::open(&world).await;
+    let admit = async |tenant: &str| {
+        let request = Request::new(tenant, "chat").model("large").estimate(0, 7);
+        let admitted = limiter.admit(request.wait(Duration::from_secs(60))).await?;
+        let held = admitted.reserved().get(Unit::Micros);
+        admitted.release().await;
+        Ok::<_, CallError>(held)
+    };
+    let mut running = world.ledger.reserve(Request::new("acme", "chat").micros(1)).await.unwrap();
+    let publish_and_release = async {
+        until_waiting(&world, "slot", 1).await;
+        world.ledger.publish_plan(&(plan_with_price(10) + addition), None, false, "test").await.unwrap();
+        eventually("a new request holds the new price", async || {
+            (admit("probe").await.unwrap() == Some(70)).then_some(())
+        })
+        .await;
+        running.release().await.unwrap();
+    };
+    tokio::join!(admit("acme"), publish_and_release).0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_waits_on_a_limiter_holds_the_new_price() {
+    assert_eq!(wait_on_a_limiter_through_a_publish("").await.unwrap(), Some(70));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_waits_on_a_limiter_is_refused_when_its_model_is_forbidden() {
+    let list = "allowed_models:\n  only-small: { match: { tenant: acme }, models: [small] }\n";
+    let outcome = wait_on_a_limiter_through_a_publish(list).await;
+    assert!(
+        matches!(&outcome, Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::Denied),
+        "{outcome:?}"
+    );
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_request_pays_the_new_price() {
-    let money = "  money: { scope: tenant, unit: micros, period: { limit: 100 EUR, every: lifetime } }\n";
-    let plan_with_price = |price: u64| {
-        let prices = format!("prices: {{ models: {{ large: {{ input: 0 EUR, output: {price} EUR }} }} }}\n");
-        plan("", &format!("{SLOT}{money}{prices}"))
-    };
     let world = World::new(&plan_with_price(1)).await;
     let gateway = world.gateway("a", |_| {}).await;
     let mut running = world.ledger.reserve(Request::new("acme", "chat").micros(1)).await.unwrap();
