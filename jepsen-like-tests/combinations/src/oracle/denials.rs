@@ -79,7 +79,19 @@ pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             && explained.admits_larger
         {
             let kind = if trace.is_frozen() { "frozen" } else { error.code.as_str() };
-            verdict.report_call(kind, trace, format!("explain admits it, and it gets: {}", error.message));
+            // A shard can take the last unit of a rate between the two.
+            let has_shards = evidence.list_limits(trace).iter().any(|limit| {
+                error.limit.as_ref() == Some(&limit.id)
+                    && matches!(limit.kind, LimitKind::Rate { .. })
+                    && evidence.may_be_in_shards(limit)
+            });
+            let detail = format!("explain admits it, and it gets: {}", error.message);
+            verdict.report_unless(
+                has_shards.then_some(exceptions::SHARDS_HOLD_CAPACITY),
+                kind,
+                trace,
+                detail,
+            );
         }
         let has_rate = evidence
             .list_limits(trace)
