@@ -1,5 +1,5 @@
 //! `holdfast usage`, and the older commands that read the usage record, against a real node. The exports that need DuckDB or
-//! PostgreSQL are tested by `scripts/compat exports`.
+//! PostgreSQL are tested by `scripts/clients exports`.
 
 mod adjustments;
 mod compare;

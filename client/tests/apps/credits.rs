@@ -1,4 +1,4 @@
-//! The service of scripts/compat.d/ways/tests/test_situations.py, with axum. Its arguments are its port and a node.
+//! The service of scripts/clients.d/ways/tests/test_situations.py, with axum. Its arguments are its port and a node.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::HashMap;

@@ -1,4 +1,4 @@
-//! The examples in the tables and lists of docs/reference/admin-api.md. scripts/compat.d/admin-api runs its commands.
+//! The examples in the tables and lists of docs/reference/admin-api.md. scripts/clients.d/admin-api runs its commands.
 
 use serde_json::Value;
 

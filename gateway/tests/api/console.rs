@@ -1,4 +1,4 @@
-//! How the console's files are served. scripts/compat.d/console uses them in a browser.
+//! How the console's files are served. scripts/clients.d/console uses them in a browser.
 
 use std::fs;
 use std::path::Path;

@@ -9,7 +9,7 @@ use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
 
 /// The plan of the guide.
-const UNRELATED: &str = include_str!("../../../scripts/compat.d/ratelimit/unrelated-keys.yaml");
+const UNRELATED: &str = include_str!("../../../scripts/clients.d/ratelimit/unrelated-keys.yaml");
 
 /// Asserts that Envoy's request is refused as invalid, with this text in its message.
 async fn assert_invalid(envoy: &EnvoyClient, entries: Pairs<'_>, text: &str) {

@@ -20,7 +20,7 @@ BROWSER_TOOLS = TOOLS / "browser"
 
 def install() -> None:
     require("chromium", "curl", "openssl")
-    npm = attempt("env", f"COMPAT_DIR={TOOLS}", "lib/npm", BROWSER_TOOLS.name, "browser/tests", cwd=REPOSITORY / "scripts/compat.d")
+    npm = attempt("env", f"CLIENTS_DIR={TOOLS}", "lib/npm", BROWSER_TOOLS.name, "browser/tests", cwd=REPOSITORY / "scripts/clients.d")
     if npm.returncode != 0:
         raise Unsupported(npm.stderr.strip())
     lemonldap.install()

@@ -1,4 +1,4 @@
-// The people of portal.psgi sign in to the console. This file runs beside the modules of scripts/compat.d/browser/tests.
+// The people of portal.psgi sign in to the console. This file runs beside the modules of scripts/clients.d/browser/tests.
 import assert from "node:assert/strict";
 import { execFileSync, execSync } from "node:child_process";
 import { after, before, test } from "node:test";

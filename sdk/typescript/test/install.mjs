@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 
 export const run = promisify(execFile);
 export const folder = fileURLToPath(new URL("..", import.meta.url));
-/** `scripts/compat` runs a copy of this folder. */
+/** `scripts/clients` runs a copy of this folder. */
 export const repository = process.env.HOLDFAST_REPOSITORY ?? join(folder, "../..");
 
 /** An empty folder that ends with the test. */
