@@ -4,7 +4,7 @@ import type { StartOptions } from "./client.js";
 import type { Receipt, State, Tier } from "./receipt.js";
 import { type Details } from "./usage.js";
 /** A reservation. Each call may be repeated after an error: the same content gets the same receipt. */
-export declare class Reservation {
+export declare class Reservation implements AsyncDisposable {
     #private;
     /** Whether an earlier request with the same idempotency key made the reservation. Then the client does not end it by itself. */
     readonly isRepeated: boolean;
@@ -43,8 +43,8 @@ export declare class Reservation {
      * count as used, as an estimate. Never throws: if the gateway does not answer, the client goes on in the background.
      */
     end(): Promise<void>;
+    /** Calls `end` when the scope of `await using` is left. */
+    [Symbol.asyncDispose](): Promise<void>;
 }
 /** What a start says. */
 export declare function startOf({ operation, usageDeadlineMs }: StartOptions): Record<string, unknown>;
-export interface Reservation extends AsyncDisposable {
-}

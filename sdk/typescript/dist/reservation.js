@@ -138,6 +138,10 @@ export class Reservation {
         else if (!this.#estimate)
             await background.end(this.id, () => this.#leave());
     }
+    /** Calls `end` when the scope of `await using` is left. */
+    [Symbol.asyncDispose]() {
+        return this.end();
+    }
     /** Renews the reservation from now on. @internal */
     keep() {
         const { expires_at_ms, started_at_ms, reserved_at_ms } = this.#receipt;
@@ -236,10 +240,4 @@ export class Reservation {
 /** What a start says. */
 export function startOf({ operation, usageDeadlineMs }) {
     return { operation, usage_deadline_ms: usageDeadlineMs };
-}
-// Some runtimes do not have the symbol.
-if (Symbol.asyncDispose) {
-    Reservation.prototype[Symbol.asyncDispose] = function () {
-        return this.end();
-    };
 }

@@ -402,11 +402,7 @@ function variable(name: string): string | undefined {
 /** The address without the path `/v1`, which clients of OpenAI's API need. */
 function baseOf(url: string): string {
   const isUsual = /^https?:\/\/[^/@?#\s]*[^/@?#\s:](\/[^@?#\s]*)?$/i.test(url);
-  try {
-    if (isUsual) return new URL(url).href.replace(/\/*(\/v1)?\/*$/, "");
-  } catch {
-    // The port is wrong.
-  }
+  if (isUsual && URL.canParse(url)) return new URL(url).href.replace(/\/*(\/v1)?\/*$/, "");
   // The address may contain a password, so the message does not have it.
   throw new Invalid("the gateway's address must be like http://127.0.0.1:8080; its key is set apart");
 }

@@ -20,7 +20,7 @@ interface Change {
 }
 
 /** A reservation. Each call may be repeated after an error: the same content gets the same receipt. */
-export class Reservation {
+export class Reservation implements AsyncDisposable {
   /** Whether an earlier request with the same idempotency key made the reservation. Then the client does not end it by itself. */
   readonly isRepeated: boolean;
   readonly #client: Client;
@@ -162,6 +162,11 @@ export class Reservation {
     else if (!this.#estimate) await background.end(this.id, () => this.#leave());
   }
 
+  /** Calls `end` when the scope of `await using` is left. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.end();
+  }
+
   /** Renews the reservation from now on. @internal */
   keep(): void {
     const { expires_at_ms, started_at_ms, reserved_at_ms } = this.#receipt;
@@ -256,13 +261,4 @@ export class Reservation {
 /** What a start says. */
 export function startOf({ operation, usageDeadlineMs }: StartOptions): Record<string, unknown> {
   return { operation, usage_deadline_ms: usageDeadlineMs };
-}
-
-export interface Reservation extends AsyncDisposable {}
-
-// Some runtimes do not have the symbol.
-if (Symbol.asyncDispose) {
-  Reservation.prototype[Symbol.asyncDispose] = function () {
-    return this.end();
-  };
 }

@@ -1,5 +1,3 @@
-import { crypto } from "#crypto";
-
 const DIGITS = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
 /** Makes a ULID: 48 bits of time and 80 random bits, in 26 characters. */

@@ -76,11 +76,15 @@ test("what was not started is released, and what another program ends is left al
   assert.deepEqual(steps().slice(2), ["reserve", "reserve", "start", "settle"]);
 });
 
-test("a reservation can be disposed of", { skip: !Symbol.asyncDispose && "this runtime has no Symbol.asyncDispose" }, async (t) => {
+test("`await using` ends a reservation, and a second end does nothing", async (t) => {
   const { client, steps } = await world(t);
   const reservation = await reserve(client);
-  await reservation[Symbol.asyncDispose]();
-  await reservation[Symbol.asyncDispose]();
+  {
+    await using held = reservation;
+    assert.equal(held.state, "STARTED");
+  }
+  assert.equal(reservation.state, "SETTLED");
+  await reservation.end();
   assert.deepEqual(steps(), ["reserve", "settle"]);
 });
 

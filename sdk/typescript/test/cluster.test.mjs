@@ -24,8 +24,8 @@ limits:
 test("with a real cluster", async (t) => {
   const found = await cluster(t, plan);
   if (!found) return;
-  await t.test("the quick start runs as written", async (t) => {
-    assert.equal(await quickStart(t, folder, found.url), "Hello\n");
+  await t.test("the quick start runs as written", async () => {
+    assert.equal(await quickStart(folder, found.url), "Hello\n");
     assert.deepEqual((await found.balances("acme")).tokens, { used: 212, held: 0 });
   });
   await t.test("a run stops at its cap", () => capRun(found));

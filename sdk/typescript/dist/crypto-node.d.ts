@@ -1,1 +1,0 @@
-export { webcrypto as crypto } from "node:crypto";
