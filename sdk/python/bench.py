@@ -3,8 +3,6 @@
 Start `holdfast dev --no-traffic --port-base 8080 --plan scripts/plans/bench.yaml`, then run this file.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json
@@ -43,7 +41,8 @@ def measure_waits(url: str) -> Figures:
                 started = time.perf_counter()
                 reservation.settle(tokens=7)
             ended = time.perf_counter()
-            for times, seconds in zip(times_ms.values(), (started - began, ended - started, ended - began)):
+            durations_s = (started - began, ended - started, ended - began)
+            for times, seconds in zip(times_ms.values(), durations_s, strict=True):
                 times.append(seconds * 1000)
     return {
         step: {"p50_ms": statistics.median(times), "p99_ms": statistics.quantiles(times, n=100)[-1]}

@@ -1,7 +1,5 @@
 """A gateway for tests: it gives the answers that a test has written down, and otherwise keeps a small book of its own."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

@@ -1,7 +1,5 @@
 """The middleware, alone and in FastAPI."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

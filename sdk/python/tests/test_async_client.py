@@ -1,7 +1,5 @@
 """What differs with `AsyncClient`: cancelled tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

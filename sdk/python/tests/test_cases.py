@@ -1,7 +1,5 @@
 """The table of cases for lost answers, sdk/cases.json, which all clients run."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -73,7 +71,9 @@ def play_all(cases: list[tuple[Case, bool]], deadline: float) -> dict[tuple[str,
     """At the same time, since some cases last until the deadline."""
     with ThreadPoolExecutor(len(cases)) as threads:
         wrong = threads.map(lambda case: play(case[0], case[1], deadline), cases)
-        return {(case["name"], is_async): problem for (case, is_async), problem in zip(cases, wrong)}
+        return {
+            (case["name"], is_async): problem for (case, is_async), problem in zip(cases, wrong, strict=True)
+        }
 
 
 @pytest.fixture(scope="module")

@@ -1,7 +1,5 @@
 """Reservations from their beginning to their end, with `Client`."""
 
-from __future__ import annotations
-
 import logging
 import socket
 import threading

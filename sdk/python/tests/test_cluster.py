@@ -1,7 +1,5 @@
 """Against `holdfast dev`, whose leader is killed meanwhile. HOLDFAST_BIN names the program."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

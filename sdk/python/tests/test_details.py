@@ -1,7 +1,5 @@
 """Details for the usage record, in the clients and in LiteLLM's callback."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

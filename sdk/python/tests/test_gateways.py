@@ -1,7 +1,5 @@
 """Outages of the ledger, and several gateways."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Labels in the clients and the middleware, and the names that LiteLLM's callback gives."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The callback in LiteLLM's own proxy."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Whatever LiteLLM reports as the cost of a call is in the ledger: its own proxy, with a real cluster."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """From LiteLLM's exports to its proxy: each imported budget binds through the callback. Each answer costs 0.25 USD."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

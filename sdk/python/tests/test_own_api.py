@@ -1,7 +1,5 @@
 """A service that sells credits: `units`, balances and tiers. Its cluster has the plan of `holdfast up --plan api`."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Iterator

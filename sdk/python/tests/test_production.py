@@ -1,7 +1,5 @@
 """What a service meets in production: forks, answers for others, outages, overload, and usage without a hold."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from typing import Any

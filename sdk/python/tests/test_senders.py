@@ -1,7 +1,5 @@
 """The asynchronous client sends with aiohttp, or with httpx if a program needs that."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Waiting for a limit, with both clients and the middleware."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,8 +1,5 @@
 """Sends the requests of `AsyncClient` with aiohttp, which needs a fraction of httpx's CPU time."""
 
-from __future__ import annotations
-
-import asyncio
 import math
 import weakref
 from typing import Any
@@ -72,7 +69,7 @@ class AiohttpSender:
                 request.method, url + request.path, data=request.body, timeout=timeout, allow_redirects=False
             ) as response:
                 body = await response.read()
-        except (aiohttp.ClientError, asyncio.TimeoutError) as error:
+        except (TimeoutError, aiohttp.ClientError) as error:
             return NoAnswer(describe_failure(error), was_sent=not isinstance(error, NOT_SENT))
         return Answer(
             response.status, {name.lower(): value for name, value in response.headers.items()}, body

@@ -1,7 +1,5 @@
 """Checks amounts, and gives them the names of the API."""
 
-from __future__ import annotations
-
 import math
 import operator
 from collections.abc import Mapping

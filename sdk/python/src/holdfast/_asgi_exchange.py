@@ -1,7 +1,5 @@
 """Follows an ASGI request to learn the status that its caller gets."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from ._asgi_inbox import Message

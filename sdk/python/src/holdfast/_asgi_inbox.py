@@ -3,8 +3,6 @@
 An ASGI server does not cancel the application then. It only sends a message, which comes after those of the body.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, MutableMapping

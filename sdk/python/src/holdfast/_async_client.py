@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Callable, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 from weakref import WeakValueDictionary
 
 from ._calls import Deadline, Pause, Receipt, Reply, Request, Send, Step, Steps, cancel, submit
@@ -249,7 +249,7 @@ class AsyncClient:
             self._loop.probe.cancel()
         await self._loop.sender.close()
 
-    async def __aenter__(self) -> AsyncClient:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -311,7 +311,7 @@ class Reserve:
         reservation._subject = reserving.subject
         return reservation
 
-    def _make_urgent(self) -> Reserve:
+    def _make_urgent(self) -> Self:
         """For a reserve that a service's caller waits for."""
         self._reserving.is_urgent = True
         return self
@@ -369,7 +369,7 @@ class AsyncReservation(Held):
         """Corrects an estimated settlement, once, to what was really used."""
         await self._client._run(self._correct(used, reason, details))
 
-    async def __aenter__(self) -> AsyncReservation:
+    async def __aenter__(self) -> Self:
         if not self.is_repeated:
             self._renew_from_now()
         return self

@@ -1,11 +1,9 @@
 """Calls that a thread makes for a `Client`: renewals, and ends whose outcome is not known yet."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import time
-from typing import Callable
+from collections.abc import Callable
 
 from ._calls import Pause, Reply, Step, Steps
 

@@ -4,8 +4,6 @@ While it is open, a reserve gets one attempt, which a gateway may still admit fr
 gets none, and a probe in the background notices when they answer again.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import threading

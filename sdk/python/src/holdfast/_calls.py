@@ -4,15 +4,13 @@ A call is a generator. It yields what to do next, and gets the reply to a reques
 same calls.
 """
 
-from __future__ import annotations
-
 import email.utils
 import json
 import random
 import time
 from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, Literal, TypeVar, Union
+from typing import Any, Literal, TypeVar
 
 from ._errors import OVERLOADED, HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
 from ._wait import OUTAGE_PAUSE_S, Wait
@@ -120,8 +118,8 @@ class NoAnswer:
     """Whether this client had no free connection."""
 
 
-Step = Union[Send, Pause]
-Reply = Union[Answer, NoAnswer, None]
+Step = Send | Pause
+Reply = Answer | NoAnswer | None
 T = TypeVar("T")
 Steps = Generator[Step, Reply, T]
 
@@ -322,7 +320,7 @@ def _parse_date(header: str) -> float | None:
     """The Unix time of a date in a header."""
     try:
         return email.utils.parsedate_to_datetime(header).timestamp()
-    except (TypeError, ValueError):
+    except ValueError:
         return None
 
 

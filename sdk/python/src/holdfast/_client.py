@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from types import TracebackType
-from typing import Any, Callable, TypeVar
+from typing import Any, Self, TypeVar
 
 import httpx
 
@@ -245,7 +245,7 @@ class Client:
             log.warning("the client was closed while a reservation may still hold its amounts: %s", id)
         self._process.http.close()
 
-    def __enter__(self) -> Client:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -303,7 +303,7 @@ class Reservation(Held):
         """Corrects an estimated settlement, once, to what was really used."""
         self._client._run(self._correct(used, reason, details))
 
-    def __enter__(self) -> Reservation:
+    def __enter__(self) -> Self:
         if not self.is_repeated:
             self._renew_from_now()
         return self

@@ -1,7 +1,5 @@
 """The ledger's clock. The ledger refuses an id whose time is too far from its own, so ids take their time from here."""
 
-from __future__ import annotations
-
 import os
 import time
 
@@ -17,7 +15,7 @@ NEW_ID_TRIES = 3
 
 def ulid(at: float, rest: bytes | None = None) -> str:
     """An id with this Unix time, and with these 10 bytes or random ones."""
-    number = int(at * 1000) << 80 | int.from_bytes(rest or os.urandom(10), "big")
+    number = int(at * 1000) << 80 | int.from_bytes(rest or os.urandom(10))
     return "".join(DIGITS[number >> shift & 31] for shift in range(125, -1, -5))
 
 

@@ -1,7 +1,5 @@
 """Which gateway gets the next attempt."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Sequence

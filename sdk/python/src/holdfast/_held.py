@@ -1,12 +1,10 @@
 """A reservation as of its latest answer, and what it needs when its work is over."""
 
-from __future__ import annotations
-
 import functools
 import logging
 import time
-from collections.abc import Mapping
-from typing import Any, Callable, Protocol
+from collections.abc import Callable, Mapping
+from typing import Any, Protocol
 
 from ._amounts import encode_usage
 from ._calls import ENDED, NOTHING, Deadline, Pause, Receipt, Request, Steps, cancel, post, submit

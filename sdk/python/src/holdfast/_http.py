@@ -1,7 +1,5 @@
 """How requests become HTTP, for both clients."""
 
-from __future__ import annotations
-
 import math
 import os
 import ssl

@@ -1,7 +1,5 @@
 """Reports of usage that no reservation has held."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from ._amounts import encode_usage

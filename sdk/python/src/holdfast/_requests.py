@@ -1,12 +1,10 @@
 """What the client sends: ids, amounts and requests for capacity."""
 
-from __future__ import annotations
-
 import json
 import re
 import time
 from collections.abc import Mapping, Sequence
-from typing import Any, Optional, Union
+from typing import Any
 from urllib.parse import urlencode, urlsplit
 from uuid import UUID
 
@@ -31,10 +29,10 @@ from ._wait import OUTAGE_PAUSE_S, Wait, checked_wait
 
 ULID = re.compile(f"[0-7][{DIGITS}]{{25}}", re.IGNORECASE)
 
-Name = Union[str, int, UUID]
+Name = str | int | UUID
 """Of a tenant or a user."""
 
-Labels = Mapping[str, Optional[str]]
+Labels = Mapping[str, str | None]
 """Labels with their values. None: the request does not have the label."""
 
 Details = Mapping[str, Any]

@@ -1,7 +1,5 @@
 """What a billing page needs: a tenant's balance, the change of its tier, and grants."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The time and the place of a reserve that may wait in a limit's line."""
 
-from __future__ import annotations
-
 import math
 import time
 

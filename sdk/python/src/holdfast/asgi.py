@@ -6,15 +6,13 @@ Each request is reserved before the application sees it, and settled when its re
 gets the quota headers. A refused request gets the gateway's 429, with its headers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import inspect
 import json
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from contextlib import closing, suppress
-from typing import Any, TypeVar, Union
+from typing import Any, Self, TypeVar
 
 from ._asgi_exchange import Exchange
 from ._asgi_inbox import Inbox
@@ -30,10 +28,10 @@ Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
 App = Callable[[Scope, Receive, Send], Awaitable[None]]
-Of = Callable[[Scope], Union[T, Awaitable[T]]]
+Of = Callable[[Scope], T | Awaitable[T]]
 """Computes something for a request. It may be a coroutine function. Starlette's `Request(scope)` makes the usual request."""
 
-WriteRefusal = Callable[[HoldfastError, Scope], Union[App, Awaitable[Union[App, None]], None]]
+WriteRefusal = Callable[[HoldfastError, Scope], App | Awaitable[App | None] | None]
 """Starlette's responses are applications."""
 
 TOLD = ("retry-after", "x-should-retry", "ratelimit", "x-ratelimit-", "x-quota-")
@@ -61,7 +59,7 @@ class Uncounted:
     def use(self, **used: float) -> None:
         """Does nothing."""
 
-    async def __aenter__(self) -> Uncounted:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -9,8 +9,6 @@ Each request is reserved before LiteLLM asks a provider, and settled with the us
 fallbacks of a request belong to its one reservation. A cost that LiteLLM reports without a request is booked too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import re

@@ -1,7 +1,5 @@
 """Makes a request of LiteLLM's proxy cheaper, as the plan says for the tier of its reservation."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

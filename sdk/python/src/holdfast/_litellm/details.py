@@ -1,7 +1,5 @@
 """What LiteLLM's callback tells the usage record. It takes only names and numbers, never a prompt or an answer."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 `holdfast import litellm` gives the same names (cli/src/import/names.rs). sdk/litellm-names.json has the cases of both.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator, Mapping

@@ -1,12 +1,10 @@
 """Costs that LiteLLM reports without a reservation: of batches, of background responses, and of its own calls."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import time
 from collections.abc import Callable, Hashable, Mapping
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from .._async_client import AsyncClient
@@ -120,7 +118,7 @@ async def book_job(client: AsyncClient, tenant: Name, route: str, made_at: objec
 async def _is_recorded(client: AsyncClient, tenant: Name, job: str, made_at: object) -> bool:
     asked: dict[str, Any] = {"tenant": tenant, "provider_id": job, "kind": ["report", "correction"]}
     if isinstance(made_at, (int, float)) and 0 < made_at < time.time():
-        asked["from_"] = datetime.fromtimestamp(made_at, timezone.utc).date().isoformat()
+        asked["from_"] = datetime.fromtimestamp(made_at, UTC).date().isoformat()
     try:
         while True:
             page = await client.usage_rows(**asked)
