@@ -19,21 +19,21 @@ jobs:
     timeout-minutes: 90
     # .ci/run installs Debian's packages as root. Some tests make namespaces and mounts, which needs the privileges.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --privileged
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # The tests of upgrades take the charts of earlier releases from the history.
           fetch-depth: 0
-      # Debian 12 has only Node.js 18.
-      - uses: actions/setup-node@v5
+      # Debian's Node.js is too old.
+      - uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
       # .ci/run takes the tools that Debian lacks from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: bash .ci/run
@@ -46,13 +46,13 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v5
-      - run: rustup default 1.95
+      - uses: actions/checkout@v7
+      - run: rustup default 1.100
       - run: cargo check --locked --workspace --all-targets
 
   dependencies:
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: EmbarkStudios/cargo-deny-action@v2

@@ -19,8 +19,8 @@ jobs:
         harness: [simulator, lasting-faults, interleavings, shards, torment, combinations]
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v5
-      - run: rustup default 1.95
+      - uses: actions/checkout@v7
+      - run: rustup default 1.100
       - if: matrix.harness == 'torment'
         run: sudo apt-get update && sudo apt-get install --yes libfaketime
       # Only this step has a time limit, so that the next steps also keep the seed of a run that hangs.
@@ -31,7 +31,7 @@ jobs:
       - if: failure()
         run: cat target/nightly/*/repeat.txt >>"$GITHUB_STEP_SUMMARY"
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: failed-${{ matrix.harness }}-${{ github.run_attempt }}
           path: target/nightly
@@ -40,16 +40,16 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v5
-      - run: rustup default 1.95
+      - uses: actions/checkout@v7
+      - run: rustup default 1.100
       - run: scripts/mutants --gateway
 
   fuzzers:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
-      - run: rustup default 1.95
+      - uses: actions/checkout@v7
+      - run: rustup default 1.100
       - run: cargo install --locked cargo-fuzz@0.13.2
       - run: |
           targets=$(cargo fuzz list)
@@ -57,7 +57,7 @@ jobs:
             cargo fuzz run --sanitizer none --debug-assertions "$target" -- -max_total_time=60
           done
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: failed-fuzzers-${{ github.run_attempt }}
           path: fuzz/artifacts
@@ -71,10 +71,10 @@ jobs:
     timeout-minutes: 150
     # The stored counts depend on the compiler and on the C library.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install --yes --no-install-recommends python3 valgrind
       - if: matrix.program == 'release'
@@ -91,16 +91,16 @@ jobs:
     runs-on: ubuntu-latest
     # The script needs Debian 12, and the right to make namespaces and control groups.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --privileged --cgroupns=host
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
+          node-version: 26
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
@@ -110,7 +110,7 @@ jobs:
       - run: scripts/platforms/run ${{ matrix.part }}
         timeout-minutes: 90
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: failed-${{ matrix.part }}-${{ github.run_attempt }}
           path: target/platforms/sandboxes/*/log
@@ -120,5 +120,5 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: EmbarkStudios/cargo-deny-action@v2

@@ -20,10 +20,10 @@ jobs:
       version: ${{ steps.notes.outputs.version }}
       prerelease: ${{ steps.notes.outputs.prerelease }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - id: notes
         run: scripts/release/notes "$GITHUB_REF_NAME" notes.md --source-url "$SOURCE_URL" >>"$GITHUB_OUTPUT"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: notes
           path: notes.md
@@ -42,10 +42,10 @@ jobs:
     timeout-minutes: 120
     # The image of a release takes its C library from the system that builds it.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add llvm-tools
       - run: scripts/package --pgo
@@ -53,7 +53,7 @@ jobs:
           DEBFULLNAME: ${{ github.repository_owner }}
           DEBEMAIL: ${{ vars.MAINTAINER_EMAIL || 'root@localhost' }}
       - run: scripts/release/try-archive target/package/*.tar.gz
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: package-${{ matrix.runner }}
           path: |
@@ -66,11 +66,11 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
-      - run: rustup default 1.95
+      - uses: actions/checkout@v7
+      - run: rustup default 1.100
       - run: scripts/package
       - run: scripts/release/try-archive target/package/*.tar.gz
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: package-macos
           path: |
@@ -85,15 +85,15 @@ jobs:
     outputs:
       crates: ${{ steps.pack.outputs.crates }}
     steps:
-      - uses: actions/checkout@v5
-      - run: rustup default 1.95
+      - uses: actions/checkout@v7
+      - run: rustup default 1.100
       - id: pack
         run: scripts/release/libraries --python-name "$PYPI_NAME" --npm-name "$NPM_NAME" --repository-url "$URL" >>"$GITHUB_OUTPUT"
         env:
           URL: ${{ github.server_url }}/${{ github.repository }}
           PYPI_NAME: ${{ vars.PYPI_NAME }}
           NPM_NAME: ${{ vars.NPM_NAME }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: libraries
           path: target/libraries
@@ -104,13 +104,14 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     permissions:
+      artifact-metadata: write
       attestations: write
       contents: write
       id-token: write
       packages: write
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           path: target/artifacts
       - run: scripts/release/assemble "$IMAGE" target/artifacts/package-*
@@ -122,11 +123,11 @@ jobs:
         run: scripts/release/push "$IMAGE" >>"$GITHUB_OUTPUT"
       # Most of GitHub's plans have no attestations for private repositories.
       - if: ${{ !github.event.repository.private }}
-        uses: actions/attest-build-provenance@v3
+        uses: actions/attest@v4
         with:
           subject-checksums: target/release-files/SHA256SUMS
       - if: ${{ !github.event.repository.private }}
-        uses: actions/attest-build-provenance@v3
+        uses: actions/attest@v4
         with:
           subject-name: ${{ steps.push.outputs.image }}
           subject-digest: ${{ steps.push.outputs.digest }}
@@ -152,8 +153,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
-      - run: rustup default 1.95
+      - uses: actions/checkout@v7
+      - run: rustup default 1.100
       # The job `libraries` has built these packages. Without a second build, no build script can read the token.
       - run: |
           read -ra crates <<<"$CRATES"
@@ -171,7 +172,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: libraries
       - uses: pypa/gh-action-pypi-publish@release/v1
@@ -187,13 +188,12 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: libraries
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
-          # Trusted publishing needs npm 11.5.1 or later.
-          node-version: 24
+          node-version: 26
       - run: npm publish --access public --tag ${{ needs.notes.outputs.prerelease == 'true' && 'next' || 'latest' }} ./npm/*.tgz
 
   publish-site:
@@ -207,10 +207,10 @@ jobs:
       id-token: write
       pages: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: cargo install --locked mdbook@0.5.2
       - run: scripts/release/site --source-url "$SOURCE_URL"
-      - uses: actions/upload-pages-artifact@v4
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: target/site
-      - uses: actions/deploy-pages@v4
+      - uses: actions/deploy-pages@v5

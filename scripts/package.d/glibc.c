@@ -65,7 +65,7 @@ int fstatat64(int folder, const char *restrict path, struct stat64 *restrict int
 }
 
 // Later versions added these. The standard library does without them if their addresses are zero, as those of hidden weak symbols are.
-// This needs lld, which Rust uses on x86-64 since 1.90: GNU ld has looked into glibc before it reads this file, and ends with an error.
+// This needs lld, which Rust uses on x86-64: GNU ld has looked into glibc before it reads this file, and ends with an error.
 #define ABSENT(name)                                                       \
   extern int name(void) __attribute__((weak, visibility("hidden")));       \
   __attribute__((used)) static int (*const absent_##name)(void) = name;
