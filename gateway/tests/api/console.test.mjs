@@ -1,17 +1,11 @@
 // The console's arithmetic, which needs no browser: node --test gateway/tests/api/console.test.mjs
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import test from "node:test";
 
-// By their text, since Node.js 20 takes a file that ends in .js for CommonJS.
-const imported = (name) => {
-  const text = readFileSync(new URL(`../../src/api/console/assets/text/${name}`, import.meta.url));
-  return import(`data:text/javascript;base64,${text.toString("base64")}`);
-};
-const { exactMoney, formatPrices, formatSums, money, percent, price } = await imported("amounts.js");
-const { toCsv } = await imported("csv.js");
-const { hunks, merge, patched } = await imported("lines.js");
+import { exactMoney, formatPrices, formatSums, money, percent, price } from "../../src/api/console/assets/text/amounts.js";
+import { toCsv } from "../../src/api/console/assets/text/csv.js";
+import { hunks, merge, patched } from "../../src/api/console/assets/text/lines.js";
 
 /** Numbers below a bound, the same for the same seed. */
 function seeded(seed) {
