@@ -18,7 +18,7 @@ from typing import Any
 
 import httpx
 import pytest
-from conftest import PATIENCE_S, until
+from conftest import until
 from litellm_proxy import Provider, admitted, chat, running_proxy
 
 import holdfast
@@ -92,10 +92,7 @@ def running_cluster(folder: Path, plan: str) -> Iterator[Cluster]:
         try:
             ready = program.stdout.readline()
             assert ready, "holdfast dev did not become ready"
-            cluster = Cluster(json.loads(ready))
-            if httpx.put(f"{cluster.url}/v1/reservations/none", timeout=PATIENCE_S).status_code == 404:
-                pytest.skip("this program has no JSON API for reservations")
-            yield cluster
+            yield Cluster(json.loads(ready))
         finally:
             program.stdin.close()
 

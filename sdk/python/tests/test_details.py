@@ -33,16 +33,6 @@ def test_details_go_with_each_booking(gateway: Gateway) -> None:
     assert sent(gateway) == [DETAILS] * 6
 
 
-def test_a_gateway_of_an_earlier_release_gets_the_usage_without_details(gateway: Gateway) -> None:
-    with holdfast.Client(gateway.url) as client:
-        reservation = client.reserve("acme", "chat", tokens=9)
-        gateway.answers.append(
-            refusal(400, "INVALID", detail='"details" is an unknown field; the allowed fields are used')
-        )
-        reservation.settle(tokens=7, details=DETAILS)
-    assert (sent(gateway), gateway.used("tokens")) == ([DETAILS, None], 7)
-
-
 def test_wrong_details_do_not_leave_a_reservation_open(gateway: Gateway) -> None:
     wrong = refusal(400, "INVALID", detail="details: status must be from 100 to 599")
     with holdfast.Client(gateway.url) as client, client.reserve("acme", "chat", tokens=9) as reservation:

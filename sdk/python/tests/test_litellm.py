@@ -2,14 +2,13 @@
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import suppress
 from types import SimpleNamespace
 from typing import Any
 
 import httpx
 import pytest
 from conftest import PATIENCE_S, until
-from gateway import BUSY, Gateway, in_line, refusal
+from gateway import BUSY, Gateway, in_line
 from litellm_proxy import Provider, admitted, chat, running_proxy
 
 import holdfast
@@ -145,41 +144,6 @@ def test_a_request_that_nobody_reports_is_settled_and_corrected(monkeypatch: pyt
     receipt = ended(gateway)
     assert (receipt["tenant"], receipt["user"], receipt["estimated"]) == ("research", "it-s-ci", True)
     assert receipt["actual"] == {"requests": 1, "tokens": 15, "micros": 20_000}
-
-
-@pytest.mark.parametrize(
-    ("detail", "with_labels"),
-    [
-        (
-            '"optional_labels" is an unknown field; the allowed fields are route, amounts',
-            [True, False, False],
-        ),
-        ('model: the plan has no price for "optional_labels" is an unknown field', [True, True]),
-    ],
-)
-def test_only_a_gateway_without_labels_is_asked_without(
-    monkeypatch: pytest.MonkeyPatch, detail: str, with_labels: list[bool]
-) -> None:
-    from fastapi import HTTPException  # noqa: PLC0415
-
-    from holdfast import litellm as ours  # noqa: PLC0415
-
-    monkeypatch.setattr(ours, "prices", lambda *_: (0.0, 0.0))
-    gateway = Gateway()
-    gateway.answers = [refusal(400, "INVALID", detail=detail)]
-    key = SimpleNamespace(team_id="web", user_id="ada", key_alias="ci", api_key="")
-
-    async def run() -> None:
-        async with holdfast.AsyncClient(gateway.url) as client:
-            callback = ours.Callback(client=client)
-            for id in "ab":
-                data = {**chat("usual")["json"], "litellm_call_id": id}
-                with suppress(HTTPException):
-                    await callback.async_pre_call_hook(key, None, data, "acompletion")
-
-    asyncio.run(run())
-    gateway.close()
-    assert ["optional_labels" in got.document for got in gateway.got] == with_labels
 
 
 @pytest.mark.parametrize(

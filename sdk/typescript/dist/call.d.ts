@@ -1,9 +1,5 @@
 import { type Answer, type Http, type Request } from "./http.js";
 import { type Wait } from "./wait.js";
-export interface Call extends Request {
-    /** The body without `details`, if it has some. A gateway of an earlier release gets this one. */
-    plainBody?: string | undefined;
-}
 export declare function hasEnded(state: unknown): boolean;
 /** How long a call may take. */
 export declare class Deadline {
@@ -19,4 +15,4 @@ export declare class Deadline {
  * Sends a call until the gateway decides it. An attempt without an answer may still take effect, so the answer to a later one
  * is not always the outcome of the call. Once `wait` has a place, the attempts go on for the time of that place.
  */
-export declare function submit(http: Http, call: Call, deadline: Deadline, wait?: Wait): Promise<Answer>;
+export declare function submit(http: Http, call: Request, deadline: Deadline, wait?: Wait): Promise<Answer>;

@@ -17,8 +17,6 @@ const FINAL = {
     read: [],
     probe: [],
 };
-/** How a gateway of an earlier release begins its refusal of details. */
-const NO_DETAILS = '"details" is an unknown field';
 export function hasEnded(state) {
     return ENDED.includes(state);
 }
@@ -53,10 +51,6 @@ export async function submit(http, call, deadline, wait) {
         const reply = await attempt(http, request, Math.max(Math.min(deadline.attemptMs, deadline.leftMs), 1));
         if (reply.kind === "done")
             return reply.answer;
-        if (call.plainBody !== undefined && reply.why.startsWith(NO_DETAILS)) {
-            call = { ...call, body: call.plainBody, plainBody: undefined };
-            continue;
-        }
         const facts = factsOf(call.id, reply);
         if (reply.kind === "refused") {
             const refusal = isRejection(reply.answer) ? new Rejected(reply.why, facts) : new Invalid(reply.why, facts);

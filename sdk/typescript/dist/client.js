@@ -134,7 +134,6 @@ export class Client {
     async grant(tenant, limit, amount, { key, reason = "payment" }) {
         if (typeof key !== "string" || !key)
             throw new Invalid("key must be a text, such as the id of the payment", { reason: "INVALID" });
-        // The key is in the body, because a gateway of an earlier release would ignore a header.
         const body = JSON.stringify({ subject: { limit, tenant: encodeName("tenant", tenant) }, grant: amount, key, reason });
         return this.#submit({ kind: "change", id: "", method: "POST", path: "/api/admin/adjustments", body, answerHas: "after" });
     }
@@ -284,8 +283,7 @@ export class Client {
         await this.change(id, "settle", { used: { requests: 0, tokens: 0, micros: 0 } });
     }
     async #post(id, path, document) {
-        const plainBody = document.details && JSON.stringify({ ...document, details: undefined });
-        return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document), plainBody });
+        return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document) });
     }
     async #read(path, answerHas, subject) {
         return this.#submit({ kind: "read", id: "", method: "GET", path, answerHas, subject });

@@ -1,5 +1,5 @@
 import { Invalid } from "./errors.js";
-/** Refuses values that are not text. Undefined without labels, since a gateway of an earlier release refuses the field. */
+/** Refuses values that are not text. Undefined without labels. */
 export function labelsDocument(field, labels) {
     if (labels === undefined || labels === null)
         return undefined;

@@ -12,7 +12,7 @@ export declare class Wait {
     constructor(ms: number, signal?: AbortSignal);
     /** The time that the place has left. The limit may allow less than the caller. */
     get leftMs(): number;
-    /** The body of an ask as of now. Unchanged without a wait, since a gateway of an earlier release refuses the fields. */
+    /** The body of an ask as of now. Unchanged without a wait. */
     addTo(body: string): string;
     /** Whether this is a refusal with a place in line. */
     continuesAfter(error: unknown): boolean;

@@ -26,7 +26,7 @@ export class Wait {
     get leftMs() {
         return this.#placeEndsAt - performance.now();
     }
-    /** The body of an ask as of now. Unchanged without a wait, since a gateway of an earlier release refuses the fields. */
+    /** The body of an ask as of now. Unchanged without a wait. */
     addTo(body) {
         const ms = Math.min(Math.max(this.#callerEndsAt - performance.now(), 0), WAIT_MAX_MS);
         if (ms === 0 && this.place === undefined)

@@ -14,21 +14,13 @@ const ATTEMPT_SHARE = 0.4;
 const ENDED = ["EXPIRING", "EXPIRED", "RELEASED", "SETTLED", "SETTLED_WITH_DEBT"];
 
 /** Refusals that also hold for every earlier attempt of a call. */
-const FINAL: Record<Call["kind"], readonly string[]> = {
+const FINAL: Record<Request["kind"], readonly string[]> = {
   // The id has another content, has ended, or is too old to be admitted.
   reserve: ["CONFLICT", "WRONG_STATE", "ID_TOO_OLD"],
   change: ["CONFLICT", "WRONG_STATE", "ID_TOO_OLD", "NOT_FOUND", "INVALID"],
   read: [],
   probe: [],
 };
-
-/** How a gateway of an earlier release begins its refusal of details. */
-const NO_DETAILS = '"details" is an unknown field';
-
-export interface Call extends Request {
-  /** The body without `details`, if it has some. A gateway of an earlier release gets this one. */
-  plainBody?: string | undefined;
-}
 
 export function hasEnded(state: unknown): boolean {
   return ENDED.includes(state as string);
@@ -61,17 +53,13 @@ export class Deadline {
  * Sends a call until the gateway decides it. An attempt without an answer may still take effect, so the answer to a later one
  * is not always the outcome of the call. Once `wait` has a place, the attempts go on for the time of that place.
  */
-export async function submit(http: Http, call: Call, deadline: Deadline, wait?: Wait): Promise<Answer> {
+export async function submit(http: Http, call: Request, deadline: Deadline, wait?: Wait): Promise<Answer> {
   let unanswered = false;
   for (let failures = 0; ; failures++) {
     // The ledger does not compare the fields of a wait, so they may differ between the attempts of one id.
     const request = wait && call.kind === "reserve" && call.body ? { ...call, body: wait.addTo(call.body) } : call;
     const reply = await attempt(http, request, Math.max(Math.min(deadline.attemptMs, deadline.leftMs), 1));
     if (reply.kind === "done") return reply.answer;
-    if (call.plainBody !== undefined && reply.why.startsWith(NO_DETAILS)) {
-      call = { ...call, body: call.plainBody, plainBody: undefined };
-      continue;
-    }
     const facts = factsOf(call.id, reply);
     if (reply.kind === "refused") {
       const refusal = isRejection(reply.answer) ? new Rejected(reply.why, facts) : new Invalid(reply.why, facts);

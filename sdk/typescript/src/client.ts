@@ -2,11 +2,11 @@ import { sleep, untilEndOrAbort } from "./abort.js";
 import { amountsDocument, usageDocument, type NumbersDocument, type StatedAmounts } from "./amounts.js";
 import { Background, unref } from "./background.js";
 import { Breaker, PROBE, PROBE_PAUSE_MS } from "./breaker.js";
-import { Deadline, hasEnded, submit, type Call } from "./call.js";
+import { Deadline, hasEnded, submit } from "./call.js";
 import { Clock } from "./clock.js";
 import { HoldfastError, Invalid, isUndecided, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
-import { attempt, type Http } from "./http.js";
+import { attempt, type Http, type Request } from "./http.js";
 import { labelsDocument, type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation, startOf } from "./reservation.js";
@@ -219,7 +219,6 @@ export class Client {
   /** Adds an amount to the current period of a tenant's limit. Money is text, such as `"5 USD"`. It needs an operator's key. */
   async grant(tenant: Name, limit: string, amount: number | string, { key, reason = "payment" }: GrantOptions): Promise<Grant> {
     if (typeof key !== "string" || !key) throw new Invalid("key must be a text, such as the id of the payment", { reason: "INVALID" });
-    // The key is in the body, because a gateway of an earlier release would ignore a header.
     const body = JSON.stringify({ subject: { limit, tenant: encodeName("tenant", tenant) }, grant: amount, key, reason });
     return this.#submit<Grant>({ kind: "change", id: "", method: "POST", path: "/api/admin/adjustments", body, answerHas: "after" });
   }
@@ -240,7 +239,7 @@ export class Client {
     return this.#http.breaker.isOpen;
   }
 
-  async #report(document: { details?: object | undefined }, chosenId: string | undefined): Promise<Receipt> {
+  async #report(document: object, chosenId: string | undefined): Promise<Receipt> {
     for (let tries = 1; ; tries++) {
       const id = checked(chosenId ?? this.clock.newId());
       try {
@@ -361,16 +360,15 @@ export class Client {
     await this.change(id, "settle", { used: { requests: 0, tokens: 0, micros: 0 } });
   }
 
-  async #post(id: string, path: string, document: { id?: string; details?: object | undefined }): Promise<Receipt> {
-    const plainBody = document.details && JSON.stringify({ ...document, details: undefined });
-    return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document), plainBody });
+  async #post(id: string, path: string, document: object): Promise<Receipt> {
+    return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document) });
   }
 
-  async #read<T>(path: string, answerHas: string, subject?: Call["subject"]): Promise<T> {
+  async #read<T>(path: string, answerHas: string, subject?: Request["subject"]): Promise<T> {
     return this.#submit<T>({ kind: "read", id: "", method: "GET", path, answerHas, subject });
   }
 
-  async #submit<T = Receipt>(call: Call, deadline = new Deadline(this.#deadlineMs), wait?: Wait): Promise<T> {
+  async #submit<T = Receipt>(call: Request, deadline = new Deadline(this.#deadlineMs), wait?: Wait): Promise<T> {
     const answer = await submit(this.#http, call, deadline, wait);
     return answer.document as T;
   }

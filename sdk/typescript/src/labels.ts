@@ -3,7 +3,7 @@ import { Invalid } from "./errors.js";
 /** Labels with their values, such as `{ run: "r1" }`. A label without a value is left out. */
 export type Labels = Readonly<Record<string, string | null | undefined>>;
 
-/** Refuses values that are not text. Undefined without labels, since a gateway of an earlier release refuses the field. */
+/** Refuses values that are not text. Undefined without labels. */
 export function labelsDocument(field: string, labels: Labels | null | undefined): Record<string, string> | undefined {
   if (labels === undefined || labels === null) return undefined;
   // A Map has no entries of an object, so its labels would be lost.

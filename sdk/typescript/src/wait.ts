@@ -32,7 +32,7 @@ export class Wait {
     return this.#placeEndsAt - performance.now();
   }
 
-  /** The body of an ask as of now. Unchanged without a wait, since a gateway of an earlier release refuses the fields. */
+  /** The body of an ask as of now. Unchanged without a wait. */
   addTo(body: string): string {
     const ms = Math.min(Math.max(this.#callerEndsAt - performance.now(), 0), WAIT_MAX_MS);
     if (ms === 0 && this.place === undefined) return body;

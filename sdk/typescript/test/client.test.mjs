@@ -404,15 +404,13 @@ test("ids are ULIDs", () => {
   assert.equal(new Set(Array.from({ length: 1_000 }, () => ulid(0))).size, 1_000);
 });
 
-test("details go with each booking, and a gateway of an earlier release gets the usage without them", async (t) => {
-  const unknown = problem(400, "INVALID", { detail: '"details" is an unknown field; the allowed fields are used' });
-  const { client, requests } = await world(t, at("settle", unknown));
+test("details go with each booking", async (t) => {
+  const { client, requests } = await world(t);
   const details = { model: "large", providerId: "req_7", tokens: { input: 2, output: 5n } };
   const reservation = await reserve(client);
   await reservation.settle({ tokens: 7 }, { details });
   await reservation.correct({ tokens: 7 }, undefined, details);
   await client.report("acme", "chat.generate", { tokens: 7 }, { details });
   const sent = { model: "large", provider_id: "req_7", tokens: { input: 2, output: 5 } };
-  assert.deepEqual(requests.slice(1).map(({ body }) => body.details), [sent, undefined, sent, sent]);
-  assert.deepEqual(requests[2].body, { used: { tokens: 7 } });
+  assert.deepEqual(requests.slice(1).map(({ body }) => body.details), [sent, sent, sent]);
 });

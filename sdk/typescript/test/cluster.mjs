@@ -7,7 +7,7 @@ import { createInterface } from "node:readline";
 
 const program = process.env.HOLDFAST_BIN;
 
-/** Starts a cluster with this plan. Skips the test, and returns undefined, if the program is missing or too old. */
+/** Starts a cluster with this plan. Skips the test, and returns undefined, if the program is missing. */
 export async function cluster(t, plan) {
   if (!program) return t.skip("HOLDFAST_BIN does not name the holdfast program");
   const folder = mkdtempSync(join(tmpdir(), "holdfast-node-"));
@@ -26,10 +26,6 @@ export async function cluster(t, plan) {
   if (done) throw new Error("holdfast dev did not become ready; its reason stands above");
   const ready = JSON.parse(value);
   const url = `http://${ready.gateway.addr}`;
-
-  if (!(await (await fetch(`${url}/openapi.json`)).text()).includes("/v1/reservations/")) {
-    return t.skip("this gateway has no API for reservations");
-  }
 
   const endpoints = ready.nodes.map(({ client }) => client).join();
   const killLeader = () => {

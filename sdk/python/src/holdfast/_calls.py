@@ -33,9 +33,6 @@ FINAL = {
 }
 """Refusals that also hold for every earlier attempt of the call."""
 
-NO_DETAILS = '"details" is an unknown field'
-"""How a gateway of an earlier release begins its refusal of details."""
-
 PROXY_STATUSES = frozenset({408, 425, 429})
 """Besides 5xx, what proxies send by themselves. Then nobody knows what the gateway did."""
 
@@ -49,8 +46,6 @@ class Request:
     method: str
     path: str
     body: bytes | None = None
-    plain_body: bytes | None = None
-    """The body without `details`, if it has some. A gateway of an earlier release gets this one."""
     answer_has: str = "id"
     """A member by which the gateway's answer differs from the page of a proxy."""
     subject: Mapping[str, str] = field(default_factory=dict)
@@ -159,9 +154,6 @@ def submit(request: Request, deadline: Deadline, wait: Wait | None = None) -> St
         outcome = _judge(request, reply)
         if not isinstance(outcome, HoldfastError):
             return outcome
-        if request.plain_body is not None and str(outcome).startswith(NO_DETAILS):
-            request = replace(request, body=request.plain_body, plain_body=None)
-            continue
         if wait is not None:
             wait.note(outcome)
         seconds = 0.0
@@ -247,8 +239,7 @@ def post(id: str, step: str, document: Mapping[str, object]) -> Request:
 
 def change(id: str, path: str, document: Mapping[str, object]) -> Request:
     """A POST of this document."""
-    plain_body = None if document.get("details") is None else encode({**document, "details": None})
-    return Request("change", id, "POST", path, encode(document), plain_body)
+    return Request("change", id, "POST", path, encode(document))
 
 
 def encode(document: Mapping[str, object]) -> bytes:

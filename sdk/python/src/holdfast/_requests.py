@@ -74,7 +74,7 @@ def encode_subject(
 
 
 def labels_of(field: str, labels: object) -> dict[str, str] | None:
-    """Refuses values that are not text. None without labels, since a gateway of an earlier release refuses the field."""
+    """Refuses values that are not text. None without labels."""
     if labels is None:
         return None
     if not isinstance(labels, Mapping):

@@ -65,7 +65,7 @@ def change_tier(tenant: Name, tier: str | None) -> Request:
 
 
 def grant_amount(tenant: Name, limit: str, amount: int | str, key: str, reason: str) -> Request:
-    """A grant. The key is in the body, because a gateway of an earlier release would ignore a header."""
+    """A grant, which counts once for each key."""
     if not isinstance(key, str) or not key:
         raise Invalid("key must be a text, such as the id of the payment", reason="INVALID")
     subject = {"limit": limit, "tenant": encode_name("tenant", tenant)}

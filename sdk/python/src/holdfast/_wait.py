@@ -37,7 +37,7 @@ class Wait:
         return self._place_ends_at - time.monotonic()
 
     def fields(self) -> dict[str, object]:
-        """What an ask adds to the request now. Nothing without a wait, since a gateway of an earlier release refuses it."""
+        """What an ask adds to the request now. Nothing without a wait."""
         seconds = min(max(self._caller_ends_at - time.monotonic(), 0), WAIT_MAX_S)
         if seconds == 0 and self.place is None:
             return {}

@@ -21,9 +21,9 @@ import litellm
 from fastapi import HTTPException
 from litellm.integrations.custom_logger import CustomLogger
 
-from ._async_client import AsyncClient, AsyncReservation, Reserve
+from ._async_client import AsyncClient, AsyncReservation
 from ._calls import NOTHING
-from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_for_caller, may_fail_open
+from ._errors import HoldfastError, Rejected, Unavailable, Unknown, is_for_caller, may_fail_open
 from ._held import log
 from ._litellm.degrade import BOUNDS as BOUNDS  # noqa: PLC0414
 from ._litellm.degrade import degrade
@@ -41,12 +41,6 @@ GRACE_S = 30.0
 
 CORRECTION_S = 3600.0
 """How long a later report can correct the estimate of a request that ended without one."""
-
-WITHOUT_LABELS_S = 60.0
-"""How long the callback sends no labels after a gateway of an earlier release has refused them."""
-
-NO_LABELS = '"optional_labels" is an unknown field'
-"""How that refusal begins. Nothing that a caller sends can stand at this place."""
 
 COMPLETION_TOKENS = 4096
 """What is held for a completion without a bound. Holdfast's gateway holds the same."""
@@ -111,7 +105,6 @@ class Callback(CustomLogger):
         super().__init__()
         self._tenant, self._user, self._rate = tenant, user, currency_per_usd
         self._labels = labels
-        self._sends_labels_at = time.monotonic()
         self._open = open
         self._write_refusal = refusal
         self._wait = checked_wait(wait) or None
@@ -138,6 +131,8 @@ class Callback(CustomLogger):
         id, models = _id_of(data, call_type), data.get("model")
         route, prompt, completion = estimate(data, call_type)
         uses_tokens = route == "embeddings" or completion > 0
+        tenant = self._tenant(user_api_key_dict)
+        user = self._user(user_api_key_dict)
         labels = self._labels(user_api_key_dict, data)
         minute = int(time.monotonic() // 60)
         # LiteLLM asks each model of a list, and reports one of them. The others count as held.
@@ -147,24 +142,25 @@ class Callback(CustomLogger):
             usd = prompt * of_prompt + completion * of_completion
             if not uses_tokens:
                 usd += sum(count * piece_price(model, piece, minute) for piece, count in pieces(data).items())
-            reserve = functools.partial(
-                self._made_client().reserve,
-                self._tenant(user_api_key_dict),
-                route,
-                user=self._user(user_api_key_dict),
-                model=model or None,
-                tokens=max(prompt + completion, 1),
-                # A spent budget admits 0. That is right only for a model whose tokens are free.
-                micros=max(self._micros(usd), int(route == call_type)),
-                quota=True,
-                wait=self._wait,
-            )
+            client = self._made_client()
             try:
-                reservation = await self._enter(reserve, labels)
+                reserve = client.reserve(
+                    tenant,
+                    route,
+                    user=user,
+                    model=model or None,
+                    optional_labels=labels,
+                    tokens=max(prompt + completion, 1),
+                    # A spent budget admits 0. That is right only for a model whose tokens are free.
+                    micros=max(self._micros(usd), int(route == call_type)),
+                    quota=True,
+                    wait=self._wait,
+                )
+                reservation = await reserve._make_urgent().__aenter__()
             except HoldfastError as error:
                 if not (self._open and may_fail_open(error)):
                     raise self._refuse(error, data) from error
-                self._made_client()._log_uncounted(f"a request for the model {model}", error)
+                client._log_uncounted(f"a request for the model {model}", error)
                 continue
             if task := asyncio.current_task():
                 self._headers[task] = reservation.headers
@@ -191,17 +187,6 @@ class Callback(CustomLogger):
         """The quota headers of the caller's response."""
         task = asyncio.current_task()
         return self._headers.get(task) if task else None
-
-    async def _enter(self, reserve: Callable[..., Reserve], labels: Labels) -> AsyncReservation:
-        """Reserves with the labels. A gateway that knows no labels has no limit for them, and is asked again without."""
-        if time.monotonic() >= self._sends_labels_at:
-            try:
-                return await reserve(optional_labels=labels)._make_urgent().__aenter__()
-            except Invalid as error:
-                if not str(error).startswith(NO_LABELS):
-                    raise
-                self._sends_labels_at = time.monotonic() + WITHOUT_LABELS_S
-        return await reserve()._make_urgent().__aenter__()
 
     def _made_client(self) -> AsyncClient:
         # The process that serves makes it, not the one that has read the configuration.
@@ -257,8 +242,7 @@ class Callback(CustomLogger):
         client, key, kind = self._made_client(), key_of(event), str(event.get("call_type"))
         told = event.get("standard_logging_object") or {}
         report.update(user=self._user(key), model=told.get("model_group") or told.get("model") or None)
-        if time.monotonic() >= self._sends_labels_at:
-            report["optional_labels"] = self._labels(key, event.get("litellm_params") or {})
+        report["optional_labels"] = self._labels(key, event.get("litellm_params") or {})
         tenant, route = self._tenant(key), estimate({}, kind)[0]
         if kind in JOBS:
             # The request that made the job was counted.
