@@ -1,7 +1,7 @@
 //! Finds the `holdfast` program of this build, and builds it if necessary.
 //!
-//! `CARGO_BIN_EXE_…` exists only for binaries of the package under test, and the program is in another package. But tests and
-//! binaries of a workspace share a target directory. So the program is in the directory of the running binary or the one above.
+//! Cargo puts all programs of a build into one folder, so `holdfast` is beside the harnesses. A test runs from another folder, but
+//! Cargo tells it the path of each program of its own package.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -43,11 +43,15 @@ pub fn holdfast_binary() -> Result<PathBuf, BinaryError> {
         let named = PathBuf::from(named);
         return if named.is_file() { Ok(named) } else { Err(BinaryError::Missing(named)) };
     }
-    let here = std::env::current_exe().map_err(BinaryError::Here)?;
-    let profile_directory = profile_directory(&here);
-    let program = profile_directory.join(format!("holdfast{}", std::env::consts::EXE_SUFFIX));
-    if !is_up_to_date(&program) {
-        build(&profile_directory)?;
+    let harness = match std::env::var_os("CARGO_BIN_EXE_torment") {
+        Some(path) => PathBuf::from(path),
+        None => std::env::current_exe().map_err(BinaryError::Here)?,
+    };
+    let program = harness.with_file_name("holdfast");
+    if let Some(profile_directory) = program.parent()
+        && !is_up_to_date(&program)
+    {
+        build(profile_directory)?;
     }
     if program.is_file() { Ok(program) } else { Err(BinaryError::Missing(program)) }
 }
@@ -87,13 +91,6 @@ fn newest_change_time(directory: &Path) -> Option<SystemTime> {
     std::fs::read_dir(directory).ok()?.flatten().filter_map(age).max()
 }
 
-/// `target/debug` for `target/debug/torment` and `target/debug/deps/cluster-…`.
-fn profile_directory(here: &Path) -> PathBuf {
-    let directory = here.parent().unwrap_or(Path::new("."));
-    let is_deps = directory.file_name().is_some_and(|name| name == "deps");
-    if is_deps { directory.parent().unwrap_or(directory) } else { directory }.to_path_buf()
-}
-
 fn build(profile_directory: &Path) -> Result<(), BinaryError> {
     let name = profile_directory.file_name().and_then(|name| name.to_str());
     let profile = name.filter(|name| *name != "debug").unwrap_or("dev");
@@ -114,16 +111,4 @@ fn build(profile_directory: &Path) -> Result<(), BinaryError> {
         return Err(BinaryError::Build(String::from_utf8_lossy(&output.stderr).into_owned()));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_profile_directory_is_found_from_tests_and_programs() {
-        for here in ["/t/debug/deps/cluster-0a", "/t/debug/torment"] {
-            assert_eq!(profile_directory(Path::new(here)), Path::new("/t/debug"));
-        }
-    }
 }
