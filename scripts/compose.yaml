@@ -1,7 +1,7 @@
 # Runs `holdfast up` in a container (docs/start/install.md#containers). Copy this file into a folder of its own.
 services:
   holdfast:
-    image: localhost/holdfast:0.9.0
+    image: localhost/holdfast:0.10.0
     # The providers' API keys and other settings, as NAME=VALUE.
     env_file: up.env
     # Set up TLS before you publish the port on another address.

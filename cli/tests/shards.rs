@@ -153,7 +153,7 @@ fn a_shard_is_issued_signed_checked_and_closed_once() {
     let (_, said) = node.stop();
     let key = std::fs::read_to_string(site.data.join("shard.key")).unwrap();
     let key = key.trim();
-    let seed: Vec<u8> = (0..32).map(|at| u8::from_str_radix(&key[2 * at..2 * at + 2], 16).unwrap()).collect();
+    let seed = hex::decode(&key[..64]).unwrap();
     for path in files(&site.data).iter().filter(|path| !path.ends_with("shard.key")) {
         let bytes = std::fs::read(path).unwrap();
         let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);

@@ -20,7 +20,7 @@ use holdfast_proto::certificate::Certificate;
 use holdfast_proto::convert::shards::decode_key_id;
 use holdfast_proto::ledger::shard::ShardKeyId;
 use holdfast_proto::{FieldError, v1};
-use ring::signature::{ED25519, UnparsedPublicKey};
+use holdfast_tls::is_signed_with_ed25519;
 
 /// Why a certificate is not valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -100,8 +100,7 @@ impl ShardKeys {
         }
         let public =
             self.keys.get(&decoded.key).ok_or_else(|| NotGood::UnknownKey(decoded.key.to_string()))?;
-        let signature = UnparsedPublicKey::new(&ED25519, public);
-        if signature.verify(&decoded.signed_bytes(), &certificate.signature).is_err() {
+        if !is_signed_with_ed25519(public, &decoded.signed_bytes(), &certificate.signature) {
             return Err(NotGood::Signature);
         }
         if decoded.gateway != caller {

@@ -230,7 +230,7 @@ pub struct Hold {
     pub legs: Box<[LegReceipt]>,
     /// The same amounts as `legs`, but with the indexes of the accounts in the book's tables; empty outside of a book.
     /// The field is here so that a reservation and its receipts share one `Arc`.
-    pub(crate) indexed_legs: SmallVec<[Leg; 8]>,
+    pub(crate) indexed_legs: SmallVec<Leg, 8>,
     /// The row indexes of the lineages that hold the reserve's `rate_tokens`; empty outside of a book.
     pub(crate) rate_lineages: Box<[u32]>,
 }

@@ -5,8 +5,7 @@
 
 use std::sync::Arc;
 
-use ring::digest::{SHA256, digest};
-use smallvec::SmallVec;
+use sha2::{Digest, Sha256};
 
 // `Command`, and the commands that are declared beside what they do.
 pub use crate::apply::*;
@@ -246,8 +245,8 @@ impl Request {
 
     #[inline]
     fn digest_as(&self, kind: &[u8]) -> [u8; 32] {
-        let mut bytes = SmallVec::<[u8; 256]>::new();
-        bytes.extend_from_slice(kind);
+        let mut hash = Sha256::new();
+        hash.update(kind);
 
         // Each name and each number begins with one byte: 0 if it is absent, 1 if its value follows.
         let names = [
@@ -259,20 +258,20 @@ impl Request {
         ];
         for name in names {
             match name {
-                None => bytes.push(0),
+                None => hash.update([0]),
                 Some(text) => {
-                    bytes.push(1);
-                    bytes.extend_from_slice(&(text.len() as u64).to_le_bytes());
-                    bytes.extend_from_slice(text.as_bytes());
+                    hash.update([1]);
+                    hash.update((text.len() as u64).to_le_bytes());
+                    hash.update(text.as_bytes());
                 }
             }
         }
         let amounts = self.amounts_asked();
         let mut put_number = |amount: Option<u64>| match amount {
-            None => bytes.push(0),
+            None => hash.update([0]),
             Some(amount) => {
-                bytes.push(1);
-                bytes.extend_from_slice(&amount.to_le_bytes());
+                hash.update([1]);
+                hash.update(amount.to_le_bytes());
             }
         };
         for unit in &Unit::ALL {
@@ -289,10 +288,7 @@ impl Request {
             }
         }
 
-        // On processors without instructions for SHA-256, ring is faster than sha2.
-        let mut sum = [0; 32];
-        sum.copy_from_slice(digest(&SHA256, &bytes).as_ref());
-        sum
+        hash.finalize().into()
     }
 }
 

@@ -182,7 +182,7 @@ pub struct Shard {
     /// it out, so that it does not count twice.
     pub in_runs: Amounts,
     /// The accounts that it was taken from.
-    pub legs: SmallVec<[Leg; 8]>,
+    pub legs: SmallVec<Leg, 8>,
     /// The plan's generation when it was last issued or extended.
     pub generation: u64,
     /// The start of the latest accounting epoch that it was taken from, ms; 0: `continuous`.

@@ -3,12 +3,12 @@
 
 use std::path::{Path, PathBuf};
 
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use holdfast_ledger::shard::{SetShardKey, ShardKeyId};
 use holdfast_proto::certificate::Certificate;
 use holdfast_proto::v1;
 use parking_lot::Mutex;
-use ring::rand::{SecureRandom, SystemRandom};
-use ring::signature::{Ed25519KeyPair, KeyPair};
 use sha2::{Digest, Sha256};
 
 use crate::storage::{read_secret, write_secret};
@@ -67,7 +67,7 @@ impl Key {
                 SystemRandom::new()
                     .fill(&mut seed)
                     .map_err(|_| failed("cannot be made: the system gave no random bytes".into()))?;
-                let text: String = seed.iter().map(|byte| format!("{byte:02x}")).collect();
+                let text = hex::encode(seed);
                 write_secret(path, &format!("{text}\n"))
                     .map_err(|error| failed(format!("cannot be written: {error}")))?;
                 seed
@@ -101,14 +101,7 @@ impl Key {
 
 /// Reads 32 bytes from 64 hexadecimal digits.
 pub(crate) fn decode_digits(text: &str) -> Option<[u8; SEED_BYTES]> {
-    let mut seed = [0; SEED_BYTES];
-    if text.len() != 2 * SEED_BYTES || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    for (byte, digits) in seed.iter_mut().zip(text.as_bytes().chunks(2)) {
-        *byte = u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
-    }
-    Some(seed)
+    hex::FromHex::from_hex(text).ok()
 }
 
 #[cfg(test)]

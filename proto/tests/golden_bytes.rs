@@ -1,7 +1,6 @@
 //! The bytes of every stored command. If a test here fails, the stored format has changed: then also change the format's version
 //! and node/FORMATS.md.
 
-use std::fmt::Write;
 use std::sync::Arc;
 
 use holdfast_ledger::answer::Reason;
@@ -27,17 +26,10 @@ use holdfast_proto::log::{decode_entry, encode_entry};
 const PLAN: &str = include_str!("../../scripts/plans/three-level.yaml");
 const ID: ReservationId = ReservationId(0x0123_4567_89ab_cdef_0011_2233_4455_6677);
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").unwrap();
-        text
-    })
-}
-
 /// Encodes a command as the only one of an entry, which gives the bytes on disk.
 fn check(command: Command, golden: &str) {
     let payload = encode_entry(1, &[], [&command]);
-    assert_eq!(hex(&payload), golden, "{command:?}");
+    assert_eq!(hex::encode(&payload), golden, "{command:?}");
     let (header, commands) = decode_entry(payload, 5, 2).unwrap();
     assert_eq!((header.index, header.term, header.stamp_ms), (5, 2, 1));
     assert_eq!(commands, [command]);
@@ -374,8 +366,8 @@ fn publish_plan() {
     };
     let payload = encode_entry(1, &[], [&Command::PublishPlan(command.clone())]);
     // The entry contains the document unchanged. The bytes before and after it are checked.
-    let text = hex(&payload);
-    let document = hex(PLAN.as_bytes());
+    let text = hex::encode(&payload);
+    let document = hex::encode(PLAN.as_bytes());
     assert!(text.contains(&document));
     let (head, tail) = text.split_once(&document).unwrap();
     assert!(head.starts_with("08011a") && head.contains("3a") && head.contains("080312"), "{head}");
@@ -383,7 +375,7 @@ fn publish_plan() {
     assert_eq!(decode_entry(payload, 5, 2).unwrap().1, [Command::PublishPlan(command.clone())]);
     let forced = Command::PublishPlan(PublishPlan { force: true, ..command });
     let payload = encode_entry(1, &[], [&forced]);
-    assert!(hex(&payload).ends_with(&format!("{document}1a036f70732001")));
+    assert!(hex::encode(&payload).ends_with(&format!("{document}1a036f70732001")));
     assert_eq!(decode_entry(payload, 5, 2).unwrap().1, [forced]);
 }
 
@@ -396,7 +388,7 @@ fn epoch_bounds() {
     ];
     let payload = encode_entry(1_800_000_000_000, &bounds, []);
     assert_eq!(
-        hex(&payload),
+        hex::encode(&payload),
         "0880a0f1c2b134121b0a10080510011a0a417369612f546f6b796f1207e807d00fe0a71212160a100807101e1a0a417369612f546f6b796f12020001"
     );
     let (header, commands) = decode_entry(payload, 1, 1).unwrap();

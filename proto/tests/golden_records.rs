@@ -1,7 +1,6 @@
 //! The bytes of every snapshot row. If a test here fails, the stored format has changed: then also change the format's version
 //! and node/FORMATS.md.
 
-use std::fmt::Write;
 use std::sync::Arc;
 
 use holdfast_ledger::adjust::{AdjustmentReceipt, AdjustmentRow, Boost, Operated, Standing};
@@ -28,17 +27,10 @@ use holdfast_proto::v1;
 const PLAN: &str = include_str!("../../scripts/plans/three-level.yaml");
 const ID: ReservationId = ReservationId(0x0123_4567_89ab_cdef_0011_2233_4455_6677);
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").unwrap();
-        text
-    })
-}
-
 fn check(record: Record, golden: &str) {
     let mut buffer = Vec::new();
     encode_record(&record, &mut buffer);
-    assert_eq!(hex(&buffer), golden, "{record:?}");
+    assert_eq!(hex::encode(&buffer), golden, "{record:?}");
     assert_eq!(decode_record(&buffer), Ok(record));
 }
 
@@ -162,8 +154,8 @@ fn plan() {
     };
     let mut buffer = Vec::new();
     encode_record(&Record::Plan(plan.clone()), &mut buffer);
-    let text = hex(&buffer);
-    let (head, tail) = text.split_once(&hex(PLAN.as_bytes())).unwrap();
+    let text = hex::encode(&buffer);
+    let (head, tail) = text.split_once(&hex::encode(PLAN.as_bytes())).unwrap();
     assert!(head.starts_with("12") && head.contains("080112"), "{head}");
     assert_eq!(tail, "180222036f7073");
     assert_eq!(decode_record(&buffer), Ok(Record::Plan(plan)));

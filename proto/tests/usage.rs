@@ -218,7 +218,7 @@ fn the_stored_bytes_of_a_row_stay() {
     };
     let mut stored = Vec::new();
     usage::put_row(&mut stored, &row, &RowContext { record: 9, at_ms: 8, currency: None, legs: &[leg] });
-    let hex: String = stored.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&stored);
     assert_eq!(
         hex,
         "8901090000000000000078089001070810b001025a060a04080210036a190a090a016d1201742a01781002180120023003380440054806"

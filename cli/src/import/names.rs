@@ -50,7 +50,7 @@ pub fn to_identifier(text: &str) -> String {
     }
     let start = if text.contains(SECRET_PREFIX) { String::new() } else { sanitize(text, 40) };
     let start = Some(start.trim_matches(['.', '_', '-'])).filter(|start| !start.is_empty());
-    let hash: String = SecretHash::of(text).0[..6].iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex::encode(&SecretHash::of(text).0[..6]);
     format!("{}-{hash}", start.unwrap_or("hash"))
 }
 

@@ -84,7 +84,7 @@ fn a_removed_key_takes_its_own_amounts_and_no_others() {
 #[test]
 fn a_tenants_key_says_only_the_labels_of_a_caller() {
     const ADMIN: &str = "the-secret-of-this-test";
-    let hash: String = SecretHash::of(ADMIN).0.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex::encode(SecretHash::of(ADMIN).0);
     let folder = tempfile::tempdir().unwrap();
     let closed = format!("[access]\nmode = \"closed\"\nadmin_hash = \"{hash}\"\n");
     let company = Company { node: Site::new(folder.path(), &closed).start(&["--bootstrap"]), folder };

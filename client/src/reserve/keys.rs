@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use ring::digest::{SHA256, digest};
+use sha2::{Digest, Sha256};
 
 use crate::limits::KEY_TRIES_MAX;
 use crate::{Amounts, CallError, ErrorReason, Failure, Receipt, Reservation, ReservationId, State, Unit};
@@ -49,7 +49,7 @@ impl RequestKey {
         match self {
             RequestKey::Plain(key) if attempt == 0 => key.clone(),
             RequestKey::Plain(key) => {
-                format!("retry.{}.{attempt}", BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, key.as_bytes())))
+                format!("retry.{}.{attempt}", BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(key)))
             }
             #[cfg(feature = "admission")]
             RequestKey::Forwarded { prefix, .. } => format!("{prefix}.{attempt}"),

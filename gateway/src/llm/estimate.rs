@@ -4,7 +4,6 @@
 //! only decides how much is held while the request runs; the charge is what the provider counted. docs/reference/forwarding.md has the
 //! measurements behind these constants.
 
-use std::fmt::Write;
 use std::sync::LazyLock;
 
 use holdfast_proto::ledger::plan::TokenClasses;
@@ -103,12 +102,7 @@ fn digest_of(version: &str, more: &str) -> String {
     let rules = format!(
         "holdfast.estimator.{version} text_bytes_per_token={TEXT_BYTES_PER_TOKEN} media_tokens={MEDIA_TOKENS} frame_tokens={FRAME_TOKENS}{more}"
     );
-    let mut text = "sha256:".to_owned();
-    for byte in Sha256::digest(rules) {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    format!("sha256:{}", hex::encode(Sha256::digest(rules)))
 }
 
 #[cfg(test)]

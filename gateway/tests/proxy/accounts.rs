@@ -34,14 +34,12 @@ async fn provider(name: &str, answer: fn(&Value) -> (u16, String)) -> (Upstream,
 
 /// Answers with the status and the text in the request, which has them in hexadecimal: it does not quote the error.
 fn as_ordered(request: &Value) -> (u16, String) {
-    let hex = request["metadata"]["answer"].as_str().unwrap();
-    let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
-    (request["metadata"]["status"].as_u64().unwrap() as u16, String::from_utf8(bytes.collect()).unwrap())
+    let bytes = hex::decode(request["metadata"]["answer"].as_str().unwrap()).unwrap();
+    (request["metadata"]["status"].as_u64().unwrap() as u16, String::from_utf8(bytes).unwrap())
 }
 
 fn order(status: u16, answer: &str) -> Value {
-    let hex: String = answer.bytes().map(|byte| format!("{byte:02x}")).collect();
-    json!({"max_tokens": 9, "metadata": {"status": status, "answer": hex}})
+    json!({"max_tokens": 9, "metadata": {"status": status, "answer": hex::encode(answer)}})
 }
 
 fn completion(tokens: u64) -> (u16, String) {

@@ -59,18 +59,11 @@ pub fn read_applied_log(path: &Path) -> Result<Vec<AppliedEntry>, AppliedLogErro
 }
 
 fn decode(line: Line) -> Result<AppliedEntry, String> {
-    let payload = bytes_of_hex(&line.payload).ok_or("the payload is not hex")?;
+    let payload = hex::decode(&line.payload).map_err(|_| "the payload is not hex")?;
     let digest = u128::from_str_radix(&line.digest, 16).map_err(|error| format!("the digest {error}"))?;
     let (header, commands) =
         decode_entry(payload.into(), line.index, line.term).map_err(|error: EntryError| error.to_string())?;
     Ok(AppliedEntry { header, revision_before: line.revision, commands, digest })
-}
-
-fn bytes_of_hex(text: &str) -> Option<Vec<u8>> {
-    if !text.len().is_multiple_of(2) || !text.is_ascii() {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
 }
 
 #[cfg(test)]
@@ -84,7 +77,7 @@ mod tests {
     fn whole_lines_are_read_and_a_torn_one_is_skipped() {
         let entry = fixture::entry(5, 2, 40, &[7, 8]);
         let payload = encode_entry(entry.header.stamp_ms, &[], &entry.commands);
-        let hex: String = payload.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&payload);
         let whole =
             format!("{{\"index\":5,\"term\":2,\"revision\":40,\"digest\":\"00\",\"payload\":\"{hex}\"}}");
         let directory = tempfile::tempdir().unwrap();

@@ -130,7 +130,7 @@ impl Cluster {
 
     /// Closes access, and adds tables to the configuration of every node. Call it before the first start.
     pub(super) fn require_credentials(&mut self, admin_key: &str, more: &str) -> Result<(), ClusterError> {
-        let hash: String = SecretHash::of(admin_key).0.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(SecretHash::of(admin_key).0);
         self.more = format!("\n[access]\nmode = \"closed\"\nadmin_hash = \"{hash}\"\n\n{more}");
         self.admin_key = Some(admin_key.to_owned());
         self.write_configs()

@@ -135,7 +135,7 @@ async fn final_audits(cluster: &Cluster) -> Result<Vec<NodeAudit>, String> {
                 Ok(audit) => audits.push(NodeAudit {
                     node,
                     revision: audit.revision,
-                    digest: audit.digest.iter().map(|byte| format!("{byte:02x}")).collect(),
+                    digest: hex::encode(&audit.digest),
                     violations: audit
                         .violations
                         .iter()

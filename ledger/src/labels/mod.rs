@@ -15,7 +15,7 @@ pub use rows::{AmountVersion, LiveValue, SetAmount, SetTenantLabels, TenantLabel
 use std::fmt;
 use std::sync::Arc;
 
-use ring::digest::{Context, SHA256};
+use sha2::{Digest, Sha256};
 
 use crate::exact::Exact;
 use crate::ids::{IdError, Quoted, check_text};
@@ -173,13 +173,11 @@ impl Labels {
         if self.is_empty() {
             return request_digest;
         }
-        let mut context = Context::new(&SHA256);
-        context.update(b"holdfast.labels.v1");
-        context.update(&request_digest);
-        context.update(self.as_text().as_bytes());
-        let mut sum = [0; 32];
-        sum.copy_from_slice(context.finish().as_ref());
-        sum
+        let mut hash = Sha256::new();
+        hash.update(b"holdfast.labels.v1");
+        hash.update(request_digest);
+        hash.update(self.as_text().as_bytes());
+        hash.finalize().into()
     }
 }
 

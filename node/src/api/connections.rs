@@ -216,7 +216,7 @@ impl Drop for CommandPermit {
 /// Adds `more` to a count if the sum is at most `most`.
 fn try_add(count: &AtomicUsize, more: usize, most: usize) -> bool {
     let add = |held: usize| held.checked_add(more).filter(|sum| *sum <= most);
-    count.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).is_ok()
+    count.try_update(Ordering::AcqRel, Ordering::Acquire, add).is_ok()
 }
 
 #[cfg(test)]

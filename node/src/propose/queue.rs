@@ -56,7 +56,7 @@ struct QueuedCount {
 impl QueuedCount {
     fn begin(count: usize, all: &Arc<AtomicUsize>, most: usize) -> Option<Self> {
         let add = |held: usize| held.checked_add(count).filter(|sum| *sum <= most);
-        all.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).ok()?;
+        all.try_update(Ordering::AcqRel, Ordering::Acquire, add).ok()?;
         Some(QueuedCount { count, all: all.clone() })
     }
 }

@@ -25,7 +25,7 @@ pub const ADMIN: &str = "hf_first-admin_secret";
 
 pub fn closed(config: &mut NodeConfig) {
     config.access.mode = AccessMode::Closed;
-    config.access.admin_hash = SecretHash::of(ADMIN).0.iter().map(|byte| format!("{byte:02x}")).collect();
+    config.access.admin_hash = hex::encode(SecretHash::of(ADMIN).0);
 }
 
 /// A client with this credential.

@@ -11,11 +11,6 @@ use holdfast_node::storage::{Disk, DiskId, Identity, acknowledgements};
 use holdfast_node::testing::SimDisk;
 use holdfast_proto::v1;
 
-fn hex(bytes: &[u8]) -> String {
-    let digits: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    digits.join("")
-}
-
 /// The bytes of a listing with hexadecimal digits. Ignores whitespace and `#` comments.
 fn listing(text: &str) -> Vec<u8> {
     let digits: String = text
@@ -24,12 +19,12 @@ fn listing(text: &str) -> Vec<u8> {
         .flat_map(str::chars)
         .filter(|c| !c.is_whitespace())
         .collect();
-    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
+    hex::decode(digits).unwrap()
 }
 
 fn assert_golden(found: &[u8], expected: &str) {
     let expected = listing(expected);
-    assert_eq!(hex(found), hex(&expected));
+    assert_eq!(hex::encode(found), hex::encode(&expected));
 }
 
 fn position(term: u64, index: u64) -> LogPosition {
@@ -177,7 +172,7 @@ fn backup() {
     };
     let golden = listing(BACKUP);
     let written = encode_head(&head);
-    assert_eq!(hex(&written), hex(&golden[..written.len()]));
+    assert_eq!(hex::encode(&written), hex::encode(&golden[..written.len()]));
 
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("ledger.backup");

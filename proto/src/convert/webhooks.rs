@@ -97,7 +97,7 @@ pub fn encode_webhook(row: &WebhookRow) -> v1::WebhookEntry {
         url: webhook.url.shown().to_owned(),
         slack: webhook.url.is_slack(),
         text: webhook.url.format() == WebhookFormat::Text,
-        secret_fingerprint: digest[..8].iter().map(|byte| format!("{byte:02x}")).collect(),
+        secret_fingerprint: hex::encode(&digest[..8]),
         cursor: *cursor,
         set_at_ms: *set_at_ms,
         actor: actor.as_str().to_owned(),

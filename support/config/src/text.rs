@@ -1,38 +1,21 @@
 //! Reads the bytes of a file as text, and finds characters that look like others.
 
+use encoding_rs::UTF_8;
+
 /// The text of a file that a person has saved: UTF-8, or UTF-16 with a byte order mark. The mark itself is left out.
 ///
 /// # Errors
 /// The file has another encoding. The message says what to do.
 pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
-    let text = match bytes.get(..2) {
-        Some(b"\xff\xfe") => from_utf16(&bytes[2..], u16::from_le_bytes)?,
-        Some(b"\xfe\xff") => from_utf16(&bytes[2..], u16::from_be_bytes)?,
-        _ => from_utf8(bytes)?,
-    };
+    let (text, encoding, is_damaged) = UTF_8.decode(&bytes);
+    if is_damaged {
+        let line = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default().split('\n').count();
+        return Err(format!("line {line} is not {}: save the file as UTF-8", encoding.name()));
+    }
     if text.contains('\0') {
         return Err("it has NUL characters, as UTF-16 without a byte order mark has; save it as UTF-8".into());
     }
-    Ok(text)
-}
-
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let units = bytes.chunks(2).map(|pair| match pair {
-        [one, other] => unit([*one, *other]),
-        // An incomplete UTF-16 code unit becomes an unpaired surrogate, which is an error.
-        _ => 0xd800,
-    });
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    text.map_err(|_| "it is damaged UTF-16; save it as UTF-8".into())
-}
-
-fn from_utf8(bytes: Vec<u8>) -> Result<String, String> {
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-        format!("line {line} is not UTF-8: save the file as UTF-8")
-    })?;
-    Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
+    Ok(text.into_owned())
 }
 
 /// The text of a configuration file.

@@ -275,7 +275,7 @@ fn utf_16_is_read_and_another_encoding_is_named() {
         assert!(text.contains("wirklich öffnen 🎉") && !text.contains('\u{feff}'), "{text:?}");
         assert_eq!(load::<Shop>(&text, [], []).as_ref(), Ok(&clean));
         for end in [bytes.len() - 1, 3] {
-            assert!(from_bytes(bytes[..end].to_vec()).unwrap_err().contains("damaged UTF-16"));
+            assert!(from_bytes(bytes[..end].to_vec()).unwrap_err().contains("is not UTF-16"));
         }
     }
     assert!(from_bytes(utf16(u16::to_le_bytes, CLEAN)).unwrap_err().contains("UTF-16 without"));

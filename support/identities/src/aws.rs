@@ -7,7 +7,7 @@ use reqsign_aws_v4::{ECSCredentialProvider, IMDSv2CredentialProvider, PercentEnc
 use reqsign_core::{Context, SignRequest};
 
 use crate::credential::Credential;
-use crate::crypto::Ring;
+use crate::crypto::AwsLc;
 use crate::recipe::read_variable;
 use crate::settings::{IdentitySettings, IdentitySource, SettingError};
 use crate::transport::{Transport, encode_pairs};
@@ -105,7 +105,7 @@ impl AwsSigner {
         // The library's default is for S3, the only service that encodes a path once.
         let signer =
             RequestSigner::new(service, &region).with_percent_encoding_mode(PercentEncodingMode::Double);
-        Some(AwsSigner { signer, context: Context::new().with_crypto(Ring) })
+        Some(AwsSigner { signer, context: Context::new().with_crypto(AwsLc) })
     }
 
     /// Adds the signature. `host` is the header that the request will have. The request must have no header of a signature yet.

@@ -9,7 +9,7 @@ use reqsign_core::{Context, Signer};
 
 use crate::aws::is_region;
 use crate::credential::Credential;
-use crate::crypto::Ring;
+use crate::crypto::AwsLc;
 use crate::recipe::{Environment, read_variable};
 use crate::settings::{IdentitySettings, IdentitySource, SettingError};
 use crate::transport::{Transport, check_endpoint};
@@ -135,7 +135,7 @@ impl ChainedRole {
             keys = keys.with_session_token(token);
         }
         let signer =
-            Signer::new(Context::new().with_crypto(Ring), keys, RequestSigner::new("sts", &self.region));
+            Signer::new(Context::new().with_crypto(AwsLc), keys, RequestSigner::new("sts", &self.region));
         let mut provider = AssumeRoleCredentialProvider::new(self.arn.clone(), signer)
             .with_role_session_name(read_session_name())
             .with_region(self.region.clone())

@@ -1,16 +1,16 @@
-//! The hashes and signatures that the signing library needs, made with `ring`.
+//! The hashes and signatures that the signing library needs, made with aws-lc.
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
+use aws_lc_rs::{digest, hmac};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Buf;
 use reqsign_core::crypto::CryptoProvider;
 use reqsign_core::{Error, Result};
-use ring::rand::SystemRandom;
-use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
-use ring::{digest, hmac};
 
 #[derive(Debug)]
-pub(crate) struct Ring;
+pub(crate) struct AwsLc;
 
 /// The SHA-256 of a body in hexadecimal digits, for [`crate::AwsSigner::sign`].
 pub fn hash_body(mut body: impl Buf) -> String {
@@ -19,11 +19,7 @@ pub fn hash_body(mut body: impl Buf) -> String {
         hash.update(body.chunk());
         body.advance(body.chunk().len());
     }
-    to_hex(hash.finish().as_ref())
-}
-
-pub(crate) fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(hash.finish())
 }
 
 pub(crate) fn parse_private_key(pem: &str) -> Option<RsaKeyPair> {
@@ -36,7 +32,7 @@ fn to_array<const N: usize>(hash: impl AsRef<[u8]>) -> Result<[u8; N]> {
     hash.as_ref().try_into().map_err(|_| Error::unexpected("a hash has the wrong length"))
 }
 
-impl CryptoProvider for Ring {
+impl CryptoProvider for AwsLc {
     fn sha1(&self, input: &[u8]) -> Result<[u8; 20]> {
         to_array(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, input))
     }
@@ -56,7 +52,7 @@ impl CryptoProvider for Ring {
     fn rsa_pkcs1v15_sha256_sign(&self, pem: &[u8], message: &[u8]) -> Result<Vec<u8>> {
         let unusable = || Error::credential_invalid("the private key cannot be used");
         let key = parse_private_key(&String::from_utf8_lossy(pem)).ok_or_else(unusable)?;
-        let mut signature = vec![0; key.public().modulus_len()];
+        let mut signature = vec![0; key.public_modulus_len()];
         key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), message, &mut signature).map_err(|_| unusable())?;
         Ok(signature)
     }

@@ -37,9 +37,8 @@ impl CredentialsFile {
         };
         let (account, own_url) = match read("type")?.as_str() {
             "service_account" => {
-                let account =
-                    ServiceAccount { private_key: read("private_key")?, client_email: read("client_email")? };
-                parse_private_key(&account.private_key)
+                let account = ServiceAccount::new(read("client_email")?, read("private_key")?);
+                parse_private_key(account.private_key())
                     .ok_or("the file's private_key is no RSA key of at least 2048 bits")?;
                 (Account::Service(account), read("token_uri").unwrap_or(OAUTH_URL.to_owned()))
             }
@@ -101,6 +100,6 @@ pub(crate) async fn fetch_by_file(
 }
 
 fn take_token(credential: reqsign_google::Credential) -> Result<Credential, String> {
-    let token = credential.token.ok_or(NO_CREDENTIAL)?;
-    Credential::from_token(&token.access_token, token.expires_at.ok_or(NO_CREDENTIAL)?.as_system_time())
+    let token = credential.token().ok_or(NO_CREDENTIAL)?;
+    Credential::from_token(token.access_token(), token.expires_at().ok_or(NO_CREDENTIAL)?.as_system_time())
 }

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
 use bytes::Bytes;
 use hyper::header::CONTENT_LENGTH;
 use hyper::http::request::Builder;
@@ -15,13 +16,12 @@ use hyper::{Request, Uri};
 use reqsign_aws_v4::{Credential as AwsKey, EMPTY_STRING_SHA256};
 use reqsign_core::time::Timestamp;
 use reqsign_google::{ExternalAccountConfig, ExternalAccountCredentialProvider};
-use ring::hmac;
 use serde_json::{Value, json};
 
 use crate::aws::read_environment;
 use crate::aws_roles::find_own_region;
 use crate::credential::Credential;
-use crate::crypto::{hash_body, to_hex};
+use crate::crypto::hash_body;
 use crate::recipe::{is_aws_metadata_disabled, read_variable};
 use crate::transport::{Transport, encode};
 
@@ -162,7 +162,7 @@ fn sign_empty_post(url: &str, region: &str, key: &AwsKey) -> Result<BTreeMap<&'s
     for part in scope.split('/').chain([message.as_str()]) {
         result = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &result), part.as_bytes()).as_ref().to_vec();
     }
-    let signature = to_hex(&result);
+    let signature = hex::encode(result);
     let key_id = &key.access_key_id;
     headers.insert(
         "Authorization",

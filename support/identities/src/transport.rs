@@ -16,7 +16,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqsign_core::{Context, Error, FileRead, HttpSend, OsEnv, ProvideCredential};
 use serde_json::Value;
 
-use crate::crypto::Ring;
+use crate::crypto::AwsLc;
 use crate::settings::IdentitySource;
 
 /// The largest response, and the largest file.
@@ -158,7 +158,7 @@ impl Transport {
             .with_http_send(self.clone())
             .with_file_read(self.clone())
             .with_env(OsEnv)
-            .with_crypto(Ring);
+            .with_crypto(AwsLc);
         let problem = match provider.provide_credential(&context).await {
             Ok(Some(credential)) => return Ok(credential),
             Ok(None) => NO_CREDENTIAL.to_owned(),

@@ -11,8 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{AlgorithmFamily, DecodingKey};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind};
 use parking_lot::{Mutex, RwLock};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
@@ -23,6 +24,20 @@ use crate::provider::Provider;
 
 /// The file in a data directory with the keys that were read last.
 const COPY: &str = "oidc-keys.json";
+
+/// The algorithms that a configuration may name. Those with a shared secret are left out: whoever can check such a token can
+/// also make one.
+pub(crate) const ALGORITHMS: [(&str, Algorithm); 9] = [
+    ("RS256", Algorithm::RS256),
+    ("RS384", Algorithm::RS384),
+    ("RS512", Algorithm::RS512),
+    ("PS256", Algorithm::PS256),
+    ("PS384", Algorithm::PS384),
+    ("PS512", Algorithm::PS512),
+    ("ES256", Algorithm::ES256),
+    ("ES384", Algorithm::ES384),
+    ("EdDSA", Algorithm::EdDSA),
+];
 
 /// A key that checks signatures.
 pub(crate) struct Key {
@@ -46,9 +61,7 @@ impl KeySet {
         let mut set = KeySet::default();
         for listed in document["keys"].as_array().into_iter().flatten() {
             let text = |name: &str| listed[name].as_str().map(str::to_owned);
-            let public = serde_json::from_value::<Jwk>(listed.clone())
-                .ok()
-                .and_then(|jwk| DecodingKey::from_jwk(&jwk).ok());
+            let public = read_public_key(listed);
             let signs = text("use").is_none_or(|purpose| purpose == "sig") && set.keys.len() < KEYS_MAX;
             if let Some(public) = public.filter(|public| signs && public.family() != AlgorithmFamily::Hmac) {
                 set.keys.push(Key { id: text("kid"), algorithm: text("alg"), public });
@@ -60,6 +73,13 @@ impl KeySet {
         }
         Ok(set)
     }
+}
+
+fn read_public_key(listed: &Value) -> Option<DecodingKey> {
+    let key = DecodingKey::from_jwk(&Jwk::deserialize(listed).ok()?).ok()?;
+    let DecodingKeyKind::RsaModulusExponent { n, e } = key.kind() else { return Some(key) };
+    // Some providers write a zero before the modulus, which aws-lc refuses.
+    Some(DecodingKey::from_rsa_raw_components(n.trim_prefix(&[0]), e))
 }
 
 pub(crate) struct Keys {
@@ -197,4 +217,32 @@ fn write(file: &Path, document: &Value) -> std::io::Result<()> {
     open.write_all(document.to_string().as_bytes())?;
     open.sync_all()?;
     std::fs::rename(next, file)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use aws_lc_rs::rand::SystemRandom;
+    use aws_lc_rs::rsa::{KeyPair, KeySize};
+    use aws_lc_rs::signature::{KeyPair as _, RSA_PKCS1_SHA256};
+    use base64::Engine;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
+    use super::*;
+
+    #[test]
+    fn an_rsa_key_may_have_a_zero_before_its_modulus() {
+        let pair = KeyPair::generate(KeySize::Rsa2048).unwrap();
+        let mut signature = vec![0; pair.public_modulus_len()];
+        pair.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), b"signed", &mut signature).unwrap();
+        let signature = URL_SAFE_NO_PAD.encode(signature);
+        let modulus = pair.public_key().modulus().big_endian_without_leading_zero().to_vec();
+        for zeros in [vec![], vec![0]] {
+            let n = URL_SAFE_NO_PAD.encode([zeros, modulus.clone()].concat());
+            let key = read_public_key(&serde_json::json!({"kty": "RSA", "n": n, "e": "AQAB"})).unwrap();
+            let verify = |message| jsonwebtoken::crypto::verify(&signature, message, &key, Algorithm::RS256);
+            assert!(verify(b"signed").unwrap());
+            assert!(!verify(b"forged").unwrap());
+        }
+    }
 }

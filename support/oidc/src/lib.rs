@@ -18,7 +18,6 @@ mod person;
 mod provider;
 mod record;
 mod settings;
-mod signatures;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod verifier;

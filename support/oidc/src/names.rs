@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use holdfast_proto::ledger::ids::{ActorName, IdError, TenantId, UserId};
 use holdfast_proto::ledger::limits::NAME_BYTES_MAX;
-use ring::digest::{SHA256, digest};
+use sha2::{Digest, Sha256};
 
 /// What the name of every person in events begins with.
 pub const ACTOR_PREFIX: &str = "oidc:";
@@ -55,5 +55,5 @@ pub fn key_prefix(tenant: &TenantId, user: Option<&UserId>) -> String {
 
 /// The first bytes of a text's SHA-256, as hexadecimal digits.
 fn hash_to_hex(text: &str, bytes: usize) -> String {
-    digest(&SHA256, text.as_bytes()).as_ref()[..bytes].iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&Sha256::digest(text)[..bytes])
 }

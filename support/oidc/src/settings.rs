@@ -15,7 +15,7 @@ use hyper::Uri;
 use serde::{Deserialize, Serialize};
 
 use crate::claims::CAPTURE;
-use crate::signatures::ALGORITHMS;
+use crate::keys::ALGORITHMS;
 
 /// The identity provider whose tokens are credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

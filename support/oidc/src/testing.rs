@@ -4,6 +4,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -12,8 +14,6 @@ use axum::{Json, Router};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use parking_lot::Mutex;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
@@ -107,12 +107,7 @@ impl Provider {
     /// Publishes a new key, which signs from now on.
     pub fn rotate(&self) {
         let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
-        let random = SystemRandom::new();
-        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
-        self.shared
-            .keys
-            .lock()
-            .push(EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).unwrap());
+        self.shared.keys.lock().push(EcdsaKeyPair::generate(algorithm).unwrap());
     }
 
     /// Withdraws the oldest key.

@@ -16,12 +16,11 @@ use quick_cache::sync::Cache;
 use serde_json::Value;
 
 use crate::claims::{Claims, read_person};
-use crate::keys::{Key, KeySet, Keys};
+use crate::keys::{ALGORITHMS, Key, KeySet, Keys};
 use crate::limits::{
     CLOCK_LEEWAY, REFUSAL_NOTICE_PAUSE, REFUSED_PEOPLE_MAX, TOKEN_BYTES_MAX, TOKENS_CACHED_MAX,
 };
 use crate::provider::Provider;
-use crate::signatures::{self, ALGORITHMS};
 use crate::{Explanation, Person, Settings};
 
 /// Why a token is refused. The messages are for the token's holder, and quote nothing from the token.
@@ -107,7 +106,6 @@ impl Verifier {
         if !settings.is_on() {
             return Ok(None);
         }
-        signatures::install();
         Ok(Some(Arc::new(Verifier {
             keys: Keys::open(settings, data_dir).map_err(|why| ConfigProblem::new("oidc.keys_file", why))?,
             provider: Provider::new(settings),

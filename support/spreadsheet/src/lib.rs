@@ -4,6 +4,7 @@ mod cells;
 mod decimal;
 
 use csv::{ReaderBuilder, Trim};
+use encoding_rs::WINDOWS_1252;
 
 pub use cells::{DateFormat, NumberFormat, parse_scaled, split_currency};
 pub use csv::StringRecord;
@@ -11,9 +12,6 @@ pub use decimal::Decimal;
 
 /// The characters that may stand between cells.
 pub const SEPARATORS: [u8; 4] = *b",;\t|";
-
-/// The characters of the bytes from 0x80 to 0x9f in Windows-1252. Its other bytes are those of Latin-1.
-const WINDOWS_1252: &str = "€?‚ƒ„…†‡ˆ‰Š‹Œ?Ž??‘’“”•–—˜™š›œ?žŸ";
 
 /// The text of a file in UTF-8, in UTF-16, or in Windows-1252, which Excel uses for plain CSV in western countries.
 ///
@@ -23,12 +21,8 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
     if bytes.starts_with(b"PK\x03\x04") {
         return Err("it is a workbook or an archive; save the sheet as CSV".to_owned());
     }
-    let decode_byte = |byte: &u8| {
-        let special = byte.checked_sub(0x80).and_then(|at| WINDOWS_1252.chars().nth(at.into()));
-        special.unwrap_or(char::from(*byte))
-    };
     match holdfast_config::decode(bytes.to_vec()) {
-        Err(_) if !bytes.contains(&0) => Ok(bytes.iter().map(decode_byte).collect()),
+        Err(_) if !bytes.contains(&0) => Ok(WINDOWS_1252.decode_without_bom_handling(bytes).0.into_owned()),
         text => text,
     }
 }

@@ -14,8 +14,9 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use crate::certificates::{Certificates, TlsError, provider};
+use crate::certificates::{Certificates, TlsError};
 use crate::connection::Connection;
+use crate::crypto::provider;
 use crate::error::reword_error;
 use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIMEOUT};
 use crate::settings::Mode;

@@ -16,6 +16,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 
 use crate::certificate;
+use crate::crypto::provider;
 use crate::limits::{END_NOTICE, FILE_BYTES_MAX, LIST_BYTES_MAX};
 use crate::peer::Peer;
 use crate::permissions::report_permissions;
@@ -353,17 +354,6 @@ impl LoadedCertificates {
         };
         Ok(LoadedCertificates { roots, callers, own, holder, end, authority_end })
     }
-}
-
-#[cfg(feature = "post-quantum")]
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
-}
-
-#[cfg(not(feature = "post-quantum"))]
-#[allow(deprecated, reason = "DEPENDENCIES.md says why the client crate keeps ring")]
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// All certificates of a file. Empty if no file is configured.

@@ -18,8 +18,9 @@ use tokio_rustls::TlsConnector;
 use tower::Service;
 
 use crate::accept::{NO_TLS, Protocol};
-use crate::certificates::{Certificates, TlsError, provider};
+use crate::certificates::{Certificates, TlsError};
 use crate::connection::Connection;
+use crate::crypto::provider;
 use crate::error::{is_without_tls, reword_error_for_caller};
 use crate::limits::GREETING_WAIT;
 use crate::names;

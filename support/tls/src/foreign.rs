@@ -6,7 +6,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ring::digest::{SHA256, SHA384, SHA512, digest};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -15,13 +14,15 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use sha2::{Digest, Sha256, Sha384, Sha512};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use x509_cert::der::Decode;
 use x509_cert::der::asn1::AnyRef;
 
 use crate::certificate::{read_expiry, read_fields};
-use crate::certificates::{TlsError, parse_certificates, provider, read};
+use crate::certificates::{TlsError, parse_certificates, read};
+use crate::crypto::provider;
 use crate::error::reword_error;
 use crate::limits::FILE_BYTES_MAX;
 use crate::plain::{V1Certificate, has_common_name};
@@ -117,14 +118,19 @@ fn read_file(file: &Path) -> Result<Vec<u8>, TlsError> {
 /// The hash of a certificate, by the function that its signature uses.
 fn compute_channel_binding(certificate: &[u8]) -> Option<Vec<u8>> {
     let signature = *read_fields(AnyRef::from_der(certificate).ok()?)?.get(1)?;
-    let hash = match read_fields(signature)?.first()?.value() {
+    match read_fields(signature)?.first()?.value() {
         // The identifiers of RSA (1.2.840.113549.1.1.*) and ECDSA (1.2.840.10045.4.3.*) with each hash.
-        [42, 134, 72, 134, 247, 13, 1, 1, 11] | [42, 134, 72, 206, 61, 4, 3, 2] => &SHA256,
-        [42, 134, 72, 134, 247, 13, 1, 1, 12] | [42, 134, 72, 206, 61, 4, 3, 3] => &SHA384,
-        [42, 134, 72, 134, 247, 13, 1, 1, 13] | [42, 134, 72, 206, 61, 4, 3, 4] => &SHA512,
-        _ => return None,
-    };
-    Some(digest(hash, certificate).as_ref().to_vec())
+        [42, 134, 72, 134, 247, 13, 1, 1, 11] | [42, 134, 72, 206, 61, 4, 3, 2] => {
+            Some(Sha256::digest(certificate).to_vec())
+        }
+        [42, 134, 72, 134, 247, 13, 1, 1, 12] | [42, 134, 72, 206, 61, 4, 3, 3] => {
+            Some(Sha384::digest(certificate).to_vec())
+        }
+        [42, 134, 72, 134, 247, 13, 1, 1, 13] | [42, 134, 72, 206, 61, 4, 3, 4] => {
+            Some(Sha512::digest(certificate).to_vec())
+        }
+        _ => None,
+    }
 }
 
 #[derive(Debug)]

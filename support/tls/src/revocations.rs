@@ -187,7 +187,7 @@ mod tests {
 
     use super::*;
     use crate::authority::{Authority, Validity};
-    use crate::certificates::provider;
+    use crate::crypto::provider;
     use crate::peer::Role;
 
     /// Makes a list with one certificate. Returns it with the authority that has signed it.

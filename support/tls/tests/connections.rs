@@ -379,19 +379,18 @@ fn an_authority_keeps_its_keys_and_its_cluster() {
 }
 
 #[tokio::test]
-#[allow(deprecated, reason = "the client crate uses ring")]
 async fn a_port_prefers_post_quantum_keys_and_serves_callers_without_them() {
     use rustls::NamedGroup;
-    use rustls::crypto::{aws_lc_rs, ring};
+    use rustls::crypto::{CryptoProvider, aws_lc_rs};
     use rustls::pki_types::{CertificateDer, pem::PemObject};
 
     let site = Site::new("prod");
     let port = acceptor(&site.certificates(Role::Node, "3"), Callers::Everybody);
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(site.authority.certificate()).unwrap()).unwrap();
-    for (provider, is_post_quantum) in
-        [(aws_lc_rs::default_provider(), true), (ring::default_provider(), false)]
-    {
+    let classic =
+        CryptoProvider { kx_groups: vec![aws_lc_rs::kx_group::X25519], ..aws_lc_rs::default_provider() };
+    for (provider, is_post_quantum) in [(aws_lc_rs::default_provider(), true), (classic, false)] {
         let builder = rustls::ClientConfig::builder_with_provider(provider.into());
         let builder = builder.with_safe_default_protocol_versions().unwrap();
         let config = builder.with_root_certificates(roots.clone()).with_no_client_auth();

@@ -81,7 +81,7 @@ impl SpanProcessor for BoundedProcessor {
     fn on_start(&self, _: &mut Span, _: &opentelemetry::Context) {}
 
     fn on_end(&self, mut span: SpanData) {
-        if self.waiting.fetch_update(Relaxed, Relaxed, |now| (now < self.most).then_some(now + 1)).is_err() {
+        if self.waiting.try_update(Relaxed, Relaxed, |now| (now < self.most).then_some(now + 1)).is_err() {
             DROPPED.inc();
             return;
         }

@@ -158,9 +158,7 @@ impl Call {
         if header.is_empty() || header.len() > KEY_BYTES_MAX {
             return Err(problem::invalid(format!("Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes")));
         }
-        let hashed = || {
-            Sha256::digest(header).iter().map(|byte| format!("{byte:02x}")).collect::<String>().parse().ok()
-        };
+        let hashed = || hex::encode(Sha256::digest(header)).parse().ok();
         Ok(header.to_str().ok().and_then(|text| text.parse().ok()).or_else(hashed))
     }
 

@@ -75,7 +75,10 @@ impl Key {
 
     /// The key as the admission takes it.
     pub(crate) fn for_admission(self) -> RequestKey {
-        RequestKey::Forwarded { prefix: format!("http.{}", hex(&self.name)), content: hex(&self.content) }
+        RequestKey::Forwarded {
+            prefix: format!("http.{}", hex::encode(&self.name)),
+            content: hex::encode(&self.content),
+        }
     }
 }
 
@@ -84,11 +87,6 @@ fn truncate_hash(hash: [u8; 32]) -> [u8; 16] {
     let mut half = [0; 16];
     half.copy_from_slice(&hash[..16]);
     half
-}
-
-/// Lower-case hexadecimal digits.
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -233,7 +233,7 @@ impl Book {
         let excess = counter.by_use.len().saturating_sub(label.values_max).min(DISPLACED_PER_NEW_VALUE_MAX);
         let others =
             counter.by_use.iter().map(|(_, row_index)| *row_index).filter(|other| *other != new_index);
-        let displaced: SmallVec<[u32; DISPLACED_PER_NEW_VALUE_MAX]> = others.take(excess).collect();
+        let displaced: SmallVec<u32, DISPLACED_PER_NEW_VALUE_MAX> = others.take(excess).collect();
         for value in displaced {
             self.set_used_ms(value, DISPLACED_MS);
             let lineage = self.derived.values.lineage_indexes(value).next();
@@ -291,7 +291,7 @@ impl Book {
     pub(crate) fn find_ending_lineages(&mut self, lineage: u32) -> Option<Vec<u32>> {
         let now_ms = self.header.clock_ms;
         let ends = self.value_ends(&self.lineages.get(lineage).key);
-        let idle: SmallVec<[u32; 2]> =
+        let idle: SmallVec<u32, 2> =
             ends.filter(|(at_ms, _)| *at_ms <= now_ms).map(|(_, value)| value).collect();
         idle.into_iter().find_map(|value| {
             let others = self.derived.values.lineage_indexes(value).filter(|other| *other != lineage);

@@ -81,7 +81,7 @@ pub(crate) struct AmountOverrides {
 
 /// The history of each override that applies to one lineage.
 #[derive(Debug, Default)]
-pub(crate) struct LineageOverrides<'a>(SmallVec<[&'a [AmountVersion]; 2]>);
+pub(crate) struct LineageOverrides<'a>(SmallVec<&'a [AmountVersion], 2>);
 
 impl AmountOverrides {
     pub(crate) fn push(&mut self, version: AmountVersion) {

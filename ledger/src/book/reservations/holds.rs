@@ -82,13 +82,7 @@ impl Book {
             });
         match existing_hold {
             Some(existing_hold) => Arc::clone(existing_hold),
-            None => Arc::new(self.build_hold(
-                subject,
-                labels,
-                named,
-                Legs::from_slice(legs),
-                rate_lineages.into(),
-            )),
+            None => Arc::new(self.build_hold(subject, labels, named, Legs::from(legs), rate_lineages.into())),
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::unit::Amounts;
 
 /// The lineages of a path that the book does not have yet. Each is in the state of a newly opened lineage, and comes with its
 /// index in the path.
-pub(crate) type NewLineages = SmallVec<[(usize, Box<Lineage>); 2]>;
+pub(crate) type NewLineages = SmallVec<(usize, Box<Lineage>), 2>;
 
 impl Book {
     /// Advances the path's lineages to now. Lineages that the book does not have are returned, not stored, because a refused

@@ -89,7 +89,7 @@ impl Book {
     /// possible. Otherwise the path remembers the new hold.
     fn share_hold(&mut self, path: &mut Path, legs: &[Leg], has_rate_legs: bool) -> Arc<Hold> {
         let in_shadow = path.lane == Lane::Shadow;
-        let mut rate_lineages = SmallVec::<[u32; 4]>::new();
+        let mut rate_lineages = SmallVec::<u32, 4>::new();
         if has_rate_legs {
             rate_lineages.extend(path.legs.iter().filter(|leg| leg.is_rate).filter_map(PathLeg::row_index));
         }

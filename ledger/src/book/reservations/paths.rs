@@ -83,7 +83,7 @@ pub(crate) struct Path {
     /// Whether the subject's limits are enforced, or only counted in the shadow lane.
     pub(crate) lane: Lane,
     /// Sorted by limit id, as the plan's limits are.
-    pub(crate) legs: SmallVec<[PathLeg; 8]>,
+    pub(crate) legs: SmallVec<PathLeg, 8>,
     /// The hold of the last reservation on the path. The next reservation shares it if it holds the same amounts on the same
     /// accounts. `None` once a leg has another row, because account numbers are unique only within one row.
     pub(crate) last: Option<Arc<Hold>>,
@@ -113,7 +113,7 @@ impl Path {
         let tier = generations.tier_to_match(plan, &request.tenant);
         let applies = |limit: &Limit| limit.applies_with_named(request, other_names, &labels, tier);
         let limits = plan.limits.iter().enumerate().filter(|(_, limit)| applies(limit));
-        let legs: SmallVec<[PathLeg; 8]> = limits.map(|(index, limit)| PathLeg::new(index, limit)).collect();
+        let legs: SmallVec<PathLeg, 8> = limits.map(|(index, limit)| PathLeg::new(index, limit)).collect();
         let model = request.model.clone();
         let region = request.region.clone();
         let dimensions = if legs.iter().any(|leg| plan.limits[leg.limit].has_dimensions()) {

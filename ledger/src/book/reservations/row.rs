@@ -24,7 +24,7 @@ use crate::unit::{Amounts, Unit};
 use crate::usage::Named;
 
 /// The legs of a reservation.
-pub(crate) type Legs = SmallVec<[Leg; 8]>;
+pub(crate) type Legs = SmallVec<Leg, 8>;
 
 /// A reservation as commands work with it: its record, but with a subject and legs that it shares with others. The book keeps it
 /// [packed](crate::book::reservations::packed::Packed). Readers on other threads borrow the hold, so that they do not write its reference count.

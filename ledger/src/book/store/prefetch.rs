@@ -34,16 +34,16 @@ const PREFETCH_COMMANDS_MIN: usize = 4;
 const COMMANDS_AHEAD: usize = 2;
 
 /// The results of one step.
-type PerCommand<T> = SmallVec<[T; PREFETCH_COMMANDS]>;
+type PerCommand<T> = SmallVec<T, PREFETCH_COMMANDS>;
 
 /// The lineages that the next commands will probably use.
 #[derive(Debug, Default)]
 pub(crate) struct LineagesAhead {
     /// The index of a command among the next ones, and the row index of a lineage. Ordered by command.
-    row_indexes: SmallVec<[(u8, u32); 8 * PREFETCH_COMMANDS]>,
+    row_indexes: SmallVec<(u8, u32), { 8 * PREFETCH_COMMANDS }>,
     loaded: usize,
     /// Like `row_indexes`, for the lineages whose keys are needed too, because they go into the usage record.
-    keys: SmallVec<[(u8, u32); 8 * PREFETCH_COMMANDS]>,
+    keys: SmallVec<(u8, u32), { 8 * PREFETCH_COMMANDS }>,
     keys_loaded: usize,
 }
 
@@ -234,7 +234,7 @@ impl Book {
         // Only limits that are keyed by tenant and user alone: the keys of other lineages are not known without the
         // path.
         let has_simple_key = |limit: &&Limit| limit.scope.level > Level::Global && !limit.has_dimensions();
-        let mut row_indexes = SmallVec::<[u32; 4 * PREFETCH_COMMANDS]>::new();
+        let mut row_indexes = SmallVec::<u32, { 4 * PREFETCH_COMMANDS }>::new();
         for limit in published.plan.limits.iter().filter(has_simple_key) {
             let applying = requests.iter().filter(|(request, _)| limit.applies_to(request));
             let hashes: PerCommand<u64> =

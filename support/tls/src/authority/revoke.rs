@@ -263,7 +263,7 @@ fn expand_to_same_key(
 
 /// Formats a serial number as hexadecimal, without the leading sign byte.
 fn format_serial(serial: &[u8]) -> String {
-    serial.iter().skip_while(|byte| **byte == 0).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(serial).trim_start_matches("00").to_owned()
 }
 
 /// Reads a serial number as tools show it, perhaps with colons. Returns it as it is encoded.

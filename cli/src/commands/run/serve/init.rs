@@ -56,8 +56,7 @@ pub fn run(settings: &Settings, file: Option<PathBuf>, set: Vec<Layer>) -> Outco
     if let Some(path) = &secret_file {
         let id = "first-admin".parse::<CredentialId>();
         let secret = make_secret(&id.map_err(|error| Failure::failed(error.to_string()))?)?;
-        config.access.admin_hash =
-            SecretHash::of(&secret).0.iter().map(|byte| format!("{byte:02x}")).collect();
+        config.access.admin_hash = hex::encode(SecretHash::of(&secret).0);
         write_secret(path, &format!("{secret}\n")).map_err(|error| {
             Failure::failed(format!("cannot write the secret {}: {error}", path.display()))
         })?;

@@ -45,7 +45,7 @@ impl RefusedCallers {
     pub(super) fn note(&self, request: &Request, labels: &SentLabels, is_refused: bool) {
         let next = |left: u8| if is_refused { Some(TWO_STEPS_AFTER_REFUSAL) } else { left.checked_sub(1) };
         // Fails if the counter stays 0.
-        let _ = self.counter_for(request, labels).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let _ = self.counter_for(request, labels).try_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 }
 

@@ -39,7 +39,7 @@ impl Shards {
     /// Keeps shards ready until `stop` is cancelled, then gives them back.
     pub async fn keep_ready(self: Arc<Self>, stop: CancellationToken) {
         let random: [u8; 32] = rand::random();
-        let secret = random.iter().map(|byte| format!("{byte:02x}")).collect();
+        let secret = hex::encode(random);
         let mut registration = Registration {
             secret,
             is_fenced: false,

@@ -96,9 +96,8 @@ impl Tags {
         let mut tagged = String::with_capacity(id.len() + TAG_CHARS);
         tagged.push_str(id);
         tagged.push_str(MARK);
-        for byte in owner.chain(tagger.compute_mac(id, self.owner).finalize().into_bytes()).take(TAG_BYTES) {
-            tagged.push_str(&format!("{byte:02x}"));
-        }
+        let tag = owner.chain(tagger.compute_mac(id, self.owner).finalize().into_bytes()).take(TAG_BYTES);
+        tagged.push_str(&hex::encode(Vec::from_iter(tag)));
         Some(tagged)
     }
 
@@ -111,8 +110,7 @@ impl Tags {
     /// As [`Tags::find`], with the owner of the object.
     pub(super) fn find_owned<'a>(&self, id: &'a str) -> Option<(&'a str, usize, Option<Owner>)> {
         let (provider_id, digits) = split(id)?;
-        // The number has 16 bytes, the tag fewer.
-        let tag = &u128::from_str_radix(digits, 16).ok()?.to_be_bytes()[16 - TAG_BYTES..];
+        let tag = &hex::decode(digits).ok()?[..];
         // A tag does not say which kind it is, so try both: only a signature, or a user's hash followed by a shorter
         // signature.
         let readings = [(None, tag), (Some(Owner::from_leading_bytes(tag)), &tag[OWNER_BYTES..])];

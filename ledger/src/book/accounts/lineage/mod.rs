@@ -36,7 +36,7 @@ pub(crate) struct LineageOutput {
     /// Events in order.
     pub(crate) events: Vec<EventKind>,
     /// Closed accounts that reservations still refer to, each with the end of its epoch, ms.
-    pub(crate) closed: SmallVec<[(Account, Option<u64>); 1]>,
+    pub(crate) closed: SmallVec<(Account, Option<u64>), 1>,
     /// Statements of accounts that were archived.
     pub(crate) statements: Vec<Statement>,
 }

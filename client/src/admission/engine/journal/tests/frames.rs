@@ -17,7 +17,7 @@ const GOLDEN: &str = include_str!("../../../../../tests/golden/journal-2.hex");
 /// The bytes of a listing: hexadecimal digits, with `#` comments ignored.
 fn listing(text: &str) -> Vec<u8> {
     let digits: String = text.lines().map(|line| line.split('#').next().unwrap().trim()).collect();
-    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
+    hex::decode(digits).unwrap()
 }
 
 fn append(file: &mut Vec<u8>, changes: &[Change]) {
