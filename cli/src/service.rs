@@ -146,7 +146,9 @@ fn load<C: Configuration>(defaults: &C, text: &str, flags: Vec<Layer>) -> Result
     let text_of =
         |name: OsString, value: OsString| Some((name.into_string().ok()?, value.into_string().ok()?));
     let env = std::env::vars_os().filter_map(|(name, value)| text_of(name, value));
-    holdfast_config::load_over(defaults, text, env, flags)
+    holdfast_config::load_over(defaults, text, env, flags, |warning| {
+        crate::logs::write_warning(&warning.to_string())
+    })
 }
 
 fn read(path: &Path) -> Outcome<String> {

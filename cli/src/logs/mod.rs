@@ -79,33 +79,16 @@ fn parse(filter: &str, fixed: &str) -> Result<EnvFilter, String> {
         .map_err(|e| format!("log_level: {filter:?} is not a filter: {e}"))
 }
 
-/// The targets under which releases have logged the admission of requests.
-const EARLIER_ADMISSION_TARGETS: [&str; 2] =
-    ["holdfast_gateway::admission", "holdfast_client::admission::parts"];
-
-/// Modules of the admission: an earlier path, and today's.
-const MOVED_ADMISSION_MODULES: [(&str, &str); 7] = [
-    ("::accounting", "::admit::accounting"),
-    ("::ledger_breaker", "::link::ledger_breaker"),
-    ("::members", "::link::members"),
-    ("::money", "::admit::money"),
-    ("::reach", "::link::ledger_breaker"),
-    ("::runs", "::reports::runs"),
-    ("::traffic", "::reports::traffic"),
-];
-
 /// The code that admits a gateway's requests is in the client crate, so it logs under another target. This repeats each
-/// directive for `holdfast_gateway`, or for an earlier target of that code, with today's target.
+/// directive for the whole of `holdfast_gateway` with that target.
 fn with_admission(filter: &str) -> String {
     let mut extended = filter.to_owned();
     for directive in filter.split(',').map(str::trim) {
-        let of_admission = EARLIER_ADMISSION_TARGETS.iter().find_map(|target| directive.strip_prefix(target));
-        let of_gateway = directive.strip_prefix("holdfast_gateway").filter(|rest| !rest.starts_with("::"));
-        let Some(rest) = of_admission.or(of_gateway) else { continue };
-        let moved = MOVED_ADMISSION_MODULES
-            .iter()
-            .find_map(|(earlier, now)| Some(format!("{now}{}", rest.strip_prefix(earlier)?)));
-        extended += &format!(",holdfast_client::admission::engine{}", moved.as_deref().unwrap_or(rest));
+        if let Some(level) = directive.strip_prefix("holdfast_gateway")
+            && !level.starts_with("::")
+        {
+            extended += &format!(",holdfast_client::admission::engine{level}");
+        }
     }
     extended
 }
@@ -186,6 +169,16 @@ pub fn write_last_line(message: &str, mut fields: Map<String, Value>) {
     write_error(&json::line("ERROR", "holdfast", fields).to_string());
 }
 
+/// Writes a warning, also before the log has started.
+pub fn write_warning(message: &str) {
+    let line = if FORMAT.get() == Some(&LogFormat::Json) {
+        json::line("WARN", "holdfast", Map::from_iter([("message".to_owned(), message.into())])).to_string()
+    } else {
+        format!("warning: {message}")
+    };
+    priorities::write_directly(tracing::Level::WARN, &line);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -197,11 +190,6 @@ mod tests {
             ("info,holdfast_gateway::proxy=debug", ""),
             ("info, holdfast_gateway=debug", ",holdfast_client::admission::engine=debug"),
             ("holdfast_gateway", ",holdfast_client::admission::engine"),
-            ("holdfast_gateway::admission::shards=off", ",holdfast_client::admission::engine::shards=off"),
-            (
-                "holdfast_client::admission::parts::runs=debug",
-                ",holdfast_client::admission::engine::reports::runs=debug",
-            ),
         ] {
             assert_eq!(with_admission(filter), format!("{filter}{added}"));
         }

@@ -26,7 +26,12 @@ fn find_prefix(level: Level) -> &'static str {
 
 /// Writes why the process ends to standard error.
 pub fn write_error(text: &str) {
-    let prefix = find_prefix(Level::ERROR);
+    write_directly(Level::ERROR, text);
+}
+
+/// Writes to standard error, also if the log has not started.
+pub(super) fn write_directly(level: Level, text: &str) {
+    let prefix = find_prefix(level);
     eprintln!("{prefix}{}", text.replace('\n', &format!("\n{prefix}")));
 }
 

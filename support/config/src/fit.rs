@@ -21,11 +21,15 @@ pub(crate) const ANY: &str = "*";
 pub(crate) struct ConfigReader<'a> {
     /// Every key with a valid value.
     sample: Table,
+    /// See [`crate::Configuration::REMOVED_KEYS`].
+    removed_keys: &'a [(&'a str, &'a str)],
     /// Tries a whole configuration. The error is serde's reason to refuse it.
     accepts: &'a dyn Fn(Value) -> Result<(), String>,
     /// The values that were set and that fit.
     pub set: Table,
     pub findings: Findings,
+    /// The removed keys that were set.
+    pub warnings: Vec<ConfigProblem>,
 }
 
 /// Where a value is in the configuration.
@@ -40,8 +44,31 @@ struct ValueOrigin<'a> {
 }
 
 impl<'a> ConfigReader<'a> {
-    pub fn new(sample: Table, accepts: &'a dyn Fn(Value) -> Result<(), String>) -> Self {
-        ConfigReader { sample, accepts, set: Table::new(), findings: Findings::with_source_tracking() }
+    pub fn new(
+        sample: Table,
+        removed_keys: &'a [(&'a str, &'a str)],
+        accepts: &'a dyn Fn(Value) -> Result<(), String>,
+    ) -> Self {
+        ConfigReader {
+            sample,
+            removed_keys,
+            accepts,
+            set: Table::new(),
+            findings: Findings::with_source_tracking(),
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Notes a warning if a key is among the removed ones. Returns whether it is.
+    fn warn_if_removed(&mut self, key: &str, source: Source) -> bool {
+        let without_indexes: String = key.split(['[', ']']).step_by(2).collect();
+        let Some((_, advice)) = self.removed_keys.iter().find(|(removed, _)| *removed == without_indexes)
+        else {
+            return false;
+        };
+        let problem = format!("this key no longer has an effect, so remove it; {advice}");
+        self.warnings.push(ConfigProblem { key: key.to_owned(), source: Some(source), problem });
+        true
     }
 
     /// Reads the file. Returns whether the whole file could be checked.
@@ -55,6 +82,9 @@ impl<'a> ConfigReader<'a> {
     /// Reads a value that an environment variable or a flag sets.
     pub fn layer(&mut self, layer: &Layer) {
         let Layer { source, key, text } = layer;
+        if self.warn_if_removed(key, Source::Layer(source.clone())) {
+            return;
+        }
         let Some((toml_key, form)) = find(&self.sample, key) else {
             let problem = format!("there is no such key; the known keys are {}", self.suggest_keys(key));
             let source = Some(Source::Layer(source.clone()));
@@ -112,6 +142,9 @@ impl<'a> ConfigReader<'a> {
                 continue;
             }
             let Some(entry_form) = form.get(name).or_else(|| form.get(ANY)) else {
+                if self.warn_if_removed(&key, document.source(key_offset)) {
+                    continue;
+                }
                 self.findings.record_source(&key, document.source(key_offset));
                 let problem = lookalike(name).unwrap_or_else(|| self.describe_unknown_key(name, form));
                 self.findings.say(&key, problem);

@@ -15,7 +15,6 @@ mod text;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
 pub use holdfast_secrets::{Suspects, cut_secrets, is_key};
 pub use problem::{ConfigProblem, Findings, Source};
 pub use text::{decode, from_bytes, lookalike};
@@ -38,6 +37,10 @@ pub enum LogFormat {
 pub trait Configuration: Default + Serialize + DeserializeOwned {
     /// The prefix of its environment variables, for example `HOLDFAST_`.
     const ENV_PREFIX: &'static str;
+
+    /// The keys that a release had and that are gone, each with what the operator should know or do. They are accepted with a
+    /// warning, so that an upgrade does not stop at an old file. A key in a list has no index: `upstreams.weight`.
+    const REMOVED_KEYS: &'static [(&'static str, &'static str)] = &[];
 
     /// The defaults, but with at least one complete element in every list, and with a value for every key that is absent by
     /// default. A table that takes any key has the key `*`. The loader takes the types of all values from it.
@@ -93,10 +96,10 @@ pub fn load<C: Configuration>(
     env: impl IntoIterator<Item = (String, String)>,
     flags: impl IntoIterator<Item = Layer>,
 ) -> Result<C, Vec<ConfigProblem>> {
-    load_over(&C::default(), file, env, flags)
+    load_over(&C::default(), file, env, flags, |_| {})
 }
 
-/// As [`load`], with other defaults.
+/// As [`load`], with other defaults. `warn` gets each removed key that is set.
 ///
 /// # Errors
 /// Those of [`load`].
@@ -105,16 +108,22 @@ pub fn load_over<C: Configuration>(
     file: &str,
     env: impl IntoIterator<Item = (String, String)>,
     flags: impl IntoIterator<Item = Layer>,
+    mut warn: impl FnMut(ConfigProblem),
 ) -> Result<C, Vec<ConfigProblem>> {
-    let (from_env, unknown) = env::read_layers(C::ENV_PREFIX, &keys::<C>(), env);
+    let mut accepted_keys = keys::<C>();
+    accepted_keys.extend(C::REMOVED_KEYS.iter().map(|(key, _)| (*key).to_owned()));
+    let (from_env, unknown) = env::read_layers(C::ENV_PREFIX, &accepted_keys, env);
     let accepts = |whole| C::from_value(whole).map(drop);
-    let mut reading = fit::ConfigReader::new(C::sample().to_table(), &accepts);
+    let mut reading = fit::ConfigReader::new(C::sample().to_table(), C::REMOVED_KEYS, &accepts);
     let whole_file = reading.file(file);
     reading.findings.add(unknown);
     for layer in from_env.into_iter().chain(flags) {
         reading.layer(&layer);
     }
-    let fit::ConfigReader { set, mut findings, .. } = reading;
+    let fit::ConfigReader { set, mut findings, warnings, .. } = reading;
+    for warning in warnings {
+        warn(warning);
+    }
     // Without the whole file, keys that could not be read would be checked with their defaults.
     if whole_file {
         let mut whole = defaults.to_table();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use holdfast_config::{
     ConfigProblem, Configuration, Findings, Layer, Source, decode, env_name, from_bytes, keys, load,
+    load_over,
 };
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -60,6 +61,8 @@ impl Default for Shop {
 
 impl Configuration for Shop {
     const ENV_PREFIX: &'static str = "SHOP_";
+    const REMOVED_KEYS: &'static [(&'static str, &'static str)] =
+        &[("till.cheques", "use notes"), ("goods.colour", "use label")];
 
     fn sample() -> Self {
         let good = Good { label: String::new(), kind: Kind::Fresh, sizes: vec![Kind::Fresh] };
@@ -372,4 +375,25 @@ fn any_text_can_be_set() {
         let shop = load::<Shop>("", [], [flag("name", &text)]);
         assert_eq!(shop.map(|shop| shop.name), Ok(text));
     }
+}
+
+#[test]
+fn a_removed_key_is_accepted_with_a_warning() {
+    let file = "[till]\ncheques = 3\ncoins = 7\n[[goods]]\nlabel = \"tea\"\ncolour = \"green\"\n";
+    let env = [("SHOP_TILL_CHEQUES".to_owned(), "4".to_owned())];
+    let flags = [Layer { source: "--set".into(), key: "till.cheques".into(), text: "5".into() }];
+    let mut warnings = Vec::new();
+    let shop =
+        load_over(&Shop::default(), file, env, flags, |warning| warnings.push(warning.to_string())).unwrap();
+    assert_eq!((shop.till.coins, shop.goods[0].label.as_str()), (7, "tea"));
+    warnings.sort();
+    assert_eq!(
+        warnings,
+        [
+            "goods[0].colour (line 6): this key no longer has an effect, so remove it; use label",
+            "till.cheques (--set): this key no longer has an effect, so remove it; use notes",
+            "till.cheques (SHOP_TILL_CHEQUES): this key no longer has an effect, so remove it; use notes",
+            "till.cheques (line 2): this key no longer has an effect, so remove it; use notes",
+        ]
+    );
 }
