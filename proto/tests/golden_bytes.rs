@@ -583,3 +583,18 @@ fn waited_ms_in_details() {
     let with_limit = usage::details(v1::UsageDetails { waited_for: "rate".into(), ..Default::default() });
     assert_eq!(with_limit.as_bytes(), b"\x9a\x02\x04rate");
 }
+
+/// Nodes parse a stored plan again, so the YAML parser is part of the stored format. Later versions of it refuse this comment.
+#[test]
+fn a_stored_plan_may_have_a_control_character_in_a_comment() {
+    let document = "schema: admissionBudget.v1 # bell \u{7}\nroutes: [{ name: chat }]\n";
+    let publish = Command::PublishPlan(PublishPlan {
+        expected_generation: None,
+        force: false,
+        document: document.into(),
+        plan: Arc::new(Plan::parse(document).unwrap()),
+        actor: "ada".parse().unwrap(),
+    });
+    let (_, commands) = decode_entry(encode_entry(1, &[], [&publish]), 5, 2).unwrap();
+    assert_eq!(commands, [publish]);
+}
