@@ -1,21 +1,7 @@
-//! Compatibility with earlier releases: their data, programs written for them, and their commands, flags and routes still work.
-//! `scripts/record/data` records the data of a release.
+//! The data and the configuration files of every release still open. A program that follows the last release's manual still works,
+//! and so do that release's commands, flags and routes. `scripts/record/data` records the data of a release.
 
 mod company;
-#[path = "released/0.2.0/paths.rs"]
-mod paths_of_0_2_0;
-#[path = "released/0.3.0/paths.rs"]
-mod paths_of_0_3_0;
-#[path = "released/0.4.0/paths.rs"]
-mod paths_of_0_4_0;
-#[path = "released/0.5.0/paths.rs"]
-mod paths_of_0_5_0;
-#[path = "released/0.6.0/paths.rs"]
-mod paths_of_0_6_0;
-#[path = "released/0.7.0/paths.rs"]
-mod paths_of_0_7_0;
-#[path = "released/0.8.0/paths.rs"]
-mod paths_of_0_8_0;
 mod surface;
 
 use std::path::{Path, PathBuf};
@@ -264,34 +250,20 @@ fn the_backup_of_every_release_begins_a_new_cluster() {
 
 /// The program is an example of this package, so `cargo test` builds it.
 #[test]
-fn the_programs_that_were_written_against_every_release_work() {
+fn a_program_that_follows_the_manual_of_the_last_release_works() {
     let folder = tempfile::tempdir().unwrap();
     let dev = Dev::start(&folder.path().join("data"));
-    for release in releases() {
-        let examples = Path::new(env!("CARGO_BIN_EXE_holdfast")).with_file_name("examples");
-        let program = examples.join(format!("released-{}", release.replace('.', "-")));
-        assert!(program.exists(), "{} is built by `cargo test` without --test", program.display());
-        let output = Command::new(program).arg(dev.node(0, "client")).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{release}: {said}");
-    }
+    let program = Path::new(env!("CARGO_BIN_EXE_holdfast")).with_file_name("examples/released-program");
+    assert!(program.exists(), "{} is built by `cargo test` without --test", program.display());
+    let output = Command::new(program).arg(dev.node(0, "client")).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
 #[ignore = "slow"]
-fn everything_that_could_be_asked_of_a_release_can_still_be_asked() {
-    for release in releases() {
-        let text = std::fs::read_to_string(recorded(release).join("surface.json")).unwrap();
-        let gone = surface::gone(&serde_json::from_str(&text).unwrap());
-        assert!(gone.is_empty(), "{release} had: {gone:#?}");
-    }
-    // What has come since the latest release, if anything.
-    let text = std::fs::read_to_string(recorded("next.json")).unwrap();
-    if text.trim() == "{}" {
-        return;
-    }
-    let gone = surface::gone(&serde_json::from_str(&text).unwrap());
-    assert!(gone.is_empty(), "next.json has: {gone:#?}");
+fn everything_that_could_be_asked_of_the_last_release_can_still_be_asked() {
+    let gone = surface::gone(&serde_json::from_str(include_str!("released/surface.json")).unwrap());
+    assert!(gone.is_empty(), "{gone:#?}");
 }
 
 #[test]

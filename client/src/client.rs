@@ -258,7 +258,6 @@ impl Client {
     }
 
     /// For gateways: a handle whose reserves, reports and explanations have these other names of the model.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_other_names(mut self, other_names: &OtherNames) -> Client {
         if self.other_names() != other_names {
@@ -269,7 +268,6 @@ impl Client {
 
     /// For gateways: a handle whose settlements say what the rates of their reservation book, and whose explanations say
     /// what the rates would hold. Needs rules version 15.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_rate_tokens(self, rate_tokens: Option<u64>) -> Client {
         Client { rate_tokens, ..self }

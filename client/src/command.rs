@@ -1,7 +1,4 @@
 //! The commands that this crate sends, or names in an unknown outcome.
-//!
-//! Programs match on them without a catch-all arm, so no variant may be added. A new operation becomes a method of
-//! [`Client`](crate::Client). The ledger's own list of commands may grow.
 
 use holdfast_proto::fast::CommandRef;
 use holdfast_proto::ledger::command::{

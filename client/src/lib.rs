@@ -33,7 +33,7 @@
 //! }
 //! ```
 //!
-//! The crate needs Rust 1.89 or later and Tokio. It is not published, so add it by its path. Only `in_memory` needs the feature
+//! The crate needs Rust 1.100 or later and Tokio. It is not published, so add it by its path. Only `in_memory` needs the feature
 //! `test-util`, so a real program turns that on under `[dev-dependencies]`.
 //!
 //! ```toml
@@ -97,6 +97,9 @@
 //! | a program without a disk, or with a tenant's key | [`Client`], or [`ReserveLayer::new`] | holds stay until the route's `settle_unknown_after` | calls fail |
 //!
 //! `Limiter` is behind the default feature `admission`. Without it, the crate has fewer dependencies.
+//!
+//! TLS and signatures use the library of the default feature `aws-lc-rs`, or that of the feature `ring`. One of them must be on.
+//! If your program has rustls too, choose the same library for both: with two, rustls needs you to install one as its default.
 //!
 //! # A gateway on axum
 //!
@@ -174,7 +177,7 @@
 //! | floor | |
 //! | --- | --- |
 //! | `memory` | the ledger of `Limiter::in_memory` |
-//! | `limiter` | the promised front |
+//! | `limiter` | the front for users |
 //! | `task` | the task of one request, from its admission to its end |
 //! | `request` | checks and prices a request |
 //! | `admitted`, `options`, `state` | what a program gets and sets; what the requests share |
@@ -213,7 +216,6 @@ mod verify;
 pub use crate::core::{QueueFull, Turn};
 pub use admin::backup::Backup;
 pub use admin::events::Events;
-#[doc(hidden)]
 pub use admin::keys::KeyStop;
 pub use admin::keys::{IssuedKey, Key, KeyError, new_secret};
 pub use admin::usage::record::{UsageRows, Verified};

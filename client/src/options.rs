@@ -44,7 +44,6 @@ pub struct ClientBuilder {
     gateway: Option<(String, u32)>,
     gateway_port: Option<GatewayPort>,
     batch_max: usize,
-    only_batch: bool,
     members_interval: Duration,
 }
 
@@ -79,7 +78,6 @@ impl ClientBuilder {
             gateway: None,
             gateway_port: None,
             batch_max: BATCH_COMMANDS_MAX,
-            only_batch: false,
             members_interval: MEMBERS_INTERVAL,
         }
     }
@@ -89,14 +87,6 @@ impl ClientBuilder {
     #[must_use]
     pub fn batch_max(mut self, batch_max: usize) -> Self {
         self.batch_max = batch_max.clamp(1, BATCH_COMMANDS_MAX);
-        self
-    }
-
-    /// Uses the stream of the first release with all members. For measurements and tests.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn only_batch(mut self, only_batch: bool) -> Self {
-        self.only_batch = only_batch;
         self
     }
 
@@ -162,7 +152,6 @@ impl ClientBuilder {
     }
 
     /// Tells members about the HTTP port of this gateway. They pass it on to `holdfast status` and `holdfast doctor`.
-    #[doc(hidden)]
     #[must_use]
     pub fn gateway_port(mut self, port: GatewayPort) -> Self {
         self.gateway_port = Some(port);
@@ -206,7 +195,6 @@ impl ClientBuilder {
                 gateway_port: self.gateway_port.and_then(|port| port.to_string().parse().ok()),
                 rules_version,
                 batch_max: self.batch_max,
-                only_batch: self.only_batch,
                 members_interval: self.members_interval,
                 in_process,
                 refusals: std::sync::Arc::default(),

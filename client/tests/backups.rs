@@ -6,6 +6,7 @@ use holdfast_client::{CallError, ErrorReason, Failure, v1};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tonic::codegen::BoxStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
@@ -18,21 +19,15 @@ struct Member(Vec<Answer>);
 
 #[tonic::async_trait]
 impl Backups for Member {
-    type SaveStream = ReceiverStream<Answer>;
-
-    async fn save(&self, _: Request<v1::SaveBackupRequest>) -> Result<Response<Self::SaveStream>, Status> {
+    async fn save(
+        &self,
+        _: Request<v1::SaveBackupRequest>,
+    ) -> Result<Response<BoxStream<v1::SaveBackupResponse>>, Status> {
         let (out, answers) = mpsc::channel(self.0.len().max(1));
         for answer in &self.0 {
             out.send(answer.clone()).await.unwrap();
         }
-        Ok(Response::new(ReceiverStream::new(answers)))
-    }
-
-    async fn read_point(
-        &self,
-        _: Request<v1::ReadPointRequest>,
-    ) -> Result<Response<v1::ReadPointResponse>, Status> {
-        Err(Status::unimplemented("not scripted"))
+        Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
     }
 }
 

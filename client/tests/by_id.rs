@@ -51,17 +51,19 @@ async fn a_reserve_by_id_is_not_released_when_its_caller_hangs_up() {
 
 #[tokio::test]
 async fn a_reserve_by_id_starts_in_one_step_or_in_two() {
-    for is_old in [false, true] {
+    for in_one_step in [false, true] {
         let mut member = Fake::spawn().await;
-        member.is_old(is_old);
         let client = client(&[&member.address]);
         let id = ReservationId::from_parts(1, 2);
         let reserving = tokio::spawn(async move {
             let operation = operation_of(id).unwrap();
             client.reserve_by_id(reserve(id), Some(&operation)).await
         });
-        member.next().await.answer().await;
-        if is_old {
+        let received = member.next().await;
+        if in_one_step {
+            received.answer().await;
+        } else {
+            received.answer_without_start().await;
             let start = member.next().await;
             assert!(
                 matches!(&start.command.command, Some(Wire::Start(start)) if start.operation == id.to_string())
@@ -76,14 +78,13 @@ async fn a_reserve_by_id_starts_in_one_step_or_in_two() {
 #[tokio::test]
 async fn a_start_without_an_answer_is_unknown_after_its_reserve() {
     let mut member = Fake::spawn().await;
-    member.is_old(true);
     let client = client(&[&member.address]).with_deadline(Duration::from_secs(1));
     let id = ReservationId::from_parts(1, 2);
     let reserving = tokio::spawn(async move {
         let operation = operation_of(id).unwrap();
         client.reserve_by_id(reserve(id), Some(&operation)).await
     });
-    member.next().await.answer().await;
+    member.next().await.answer_without_start().await;
     let playing = tokio::spawn(async move {
         // Each of these answers says that the start had no effect. But the reservation is held.
         loop {
@@ -100,14 +101,13 @@ async fn a_start_without_an_answer_is_unknown_after_its_reserve() {
 #[tokio::test]
 async fn a_denied_start_is_unknown_after_its_reserve() {
     let mut member = Fake::spawn().await;
-    member.is_old(true);
     let client = client(&[&member.address]);
     let id = ReservationId::from_parts(1, 2);
     let reserving = tokio::spawn(async move {
         let operation = operation_of(id).unwrap();
         client.reserve_by_id(reserve(id), Some(&operation)).await
     });
-    member.next().await.answer().await;
+    member.next().await.answer_without_start().await;
     member.next().await.refuse(Failure::new(ErrorReason::Denied, "no")).await;
     let outcome = reserving.await.unwrap();
     assert!(matches!(outcome, Err(CallError::Unknown(_))), "{outcome:?}");

@@ -69,7 +69,6 @@ fn an_import_that_does_not_point_down_is_found() {
         ("engine/reports/mod.rs", "use crate::admission::engine::shards::ShardRun;", "shards"),
         ("engine/shards/run.rs", "use super::super::operations::Operations;", "operations"),
         ("engine/tools/spans.rs", "use crate::admission::engine::{limits, Backing};", "Backing"),
-        ("engine/policy/mod.rs", "use crate::admission::parts::outage::Outage;", "parts"),
         ("engine/settings.rs", "use crate::{Client, Limiter};", "Limiter"),
         ("task.rs", "use super::limiter::Limiter;", "limiter"),
     ] {

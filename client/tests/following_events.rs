@@ -6,6 +6,7 @@ use holdfast_ports::HeldPort;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tonic::codegen::BoxStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
@@ -35,15 +36,6 @@ impl Member {
 
 #[tonic::async_trait]
 impl Quotas for Member {
-    type WatchEventsStream = ReceiverStream<Result<v1::WatchEventsResponse, Status>>;
-
-    async fn get_quota(
-        &self,
-        _: Request<v1::GetQuotaRequest>,
-    ) -> Result<Response<v1::GetQuotaResponse>, Status> {
-        Err(Status::unimplemented("not scripted"))
-    }
-
     async fn list_statements(
         &self,
         _: Request<v1::ListStatementsRequest>,
@@ -63,14 +55,14 @@ impl Quotas for Member {
     async fn watch_events(
         &self,
         request: Request<v1::WatchEventsRequest>,
-    ) -> Result<Response<Self::WatchEventsStream>, Status> {
+    ) -> Result<Response<BoxStream<v1::WatchEventsResponse>>, Status> {
         let from = request.get_ref().from;
         self.asked.send(from).unwrap();
         let (out, answers) = mpsc::channel(16);
         for answer in (self.script)(from) {
             out.send(answer).await.unwrap();
         }
-        Ok(Response::new(ReceiverStream::new(answers)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
     }
 }
 

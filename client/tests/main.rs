@@ -16,6 +16,5 @@ mod scheduling;
 mod silent_leader;
 mod streams;
 mod support;
-mod surface;
 #[cfg(feature = "test-util")]
 mod waiting;

@@ -1,9 +1,8 @@
-//! The two streams of members, and reservations that are started at once.
+//! Reservations that are started at once, and brief answers.
 
 use holdfast_client::v1::batch_command::Command as Wire;
 use holdfast_client::{
-    Amounts, CallError, Client, Command, ErrorReason, Failure, LeaderHint, Request, Reservation,
-    ReservationId, State, Unit, v1,
+    Amounts, CallError, Client, Command, ErrorReason, Failure, Request, Reservation, ReservationId, State, v1,
 };
 use holdfast_proto::ledger::command::{Release, Start};
 use tokio::task::JoinHandle;
@@ -14,74 +13,15 @@ fn request() -> Request {
     Request::new("acme", "chat").tokens(600)
 }
 
-fn reserving(client: &Client) -> JoinHandle<Result<Reservation, CallError>> {
-    let client = client.clone();
-    tokio::spawn(async move { client.reserve(request()).await })
-}
-
 fn starting(client: &Client) -> JoinHandle<Result<Reservation, CallError>> {
     let client = client.clone();
     tokio::spawn(async move { client.reserve_started(request(), "op-1").await })
-}
-
-fn leads(address: &str) -> Failure {
-    Failure::not_leader(Some(LeaderHint { node_id: 2, address: address.to_owned() }))
 }
 
 fn started() -> Failure {
     let mut failure = Failure::new(ErrorReason::WrongState, "the reservation is STARTED");
     failure.facts.state = Some(State::Started);
     failure
-}
-
-#[tokio::test]
-async fn an_earlier_release_gets_its_own_stream_until_it_is_upgraded() {
-    let mut member = Fake::spawn().await;
-    member.is_old(true);
-    let client = client(&[&member.address]);
-    let held = reserving(&client);
-    let received = member.next().await;
-    assert!(!received.is_fast);
-    received.answer().await;
-    let mut reservation = held.await.unwrap().unwrap();
-    assert_eq!(reservation.id().to_string(), received.id());
-
-    // It is upgraded: the stream ends, and the repeated command comes over the other stream.
-    let running = tokio::spawn(async move {
-        reservation.start("op-1").await.unwrap();
-        reservation.settle(Amounts::NONE.with(Unit::Tokens, 200)).await.unwrap();
-        reservation.state()
-    });
-    let lost = member.next().await;
-    member.is_old(false);
-    lost.end_stream().await;
-    for _ in 0..2 {
-        let received = member.next().await;
-        assert!(received.is_fast);
-        received.answer().await;
-    }
-    assert_eq!(running.await.unwrap(), State::Settled);
-    client.close().await;
-}
-
-#[tokio::test]
-async fn a_change_of_leader_between_two_releases_is_not_noticed() {
-    let mut old = Fake::spawn().await;
-    let mut new = Fake::spawn().await;
-    old.is_old(true);
-    let client = client(&[&old.address]);
-    let first = reserving(&client);
-    old.next().await.refuse(leads(&new.address)).await;
-    let received = new.next().await;
-    assert!(received.is_fast);
-    received.answer().await;
-    first.await.unwrap().unwrap().detach();
-    let second = reserving(&client);
-    new.next().await.refuse(leads(&old.address)).await;
-    let received = old.next().await;
-    assert!(!received.is_fast);
-    received.answer().await;
-    second.await.unwrap().unwrap().detach();
 }
 
 fn is_start(received: &ReceivedCommand) -> bool {
@@ -104,22 +44,17 @@ async fn a_reservation_is_started_in_one_step_or_in_two_if_the_member_only_reser
     received.answer().await;
     settling.await.unwrap().unwrap();
 
-    // The next stream finds an earlier release, which does not know of such a start.
-    member.is_old(true);
-    let lost = starting(&client);
-    member.next().await.end_stream().await;
-    let received = member.next().await;
-    assert!(!received.is_fast && received.start.is_empty());
-    received.answer().await;
+    let in_two_steps = starting(&client);
+    member.next().await.answer_without_start().await;
     let start = member.next().await;
     assert!(is_start(&start));
     start.answer().await;
-    assert_eq!(lost.await.unwrap().unwrap().detach().state, State::Started);
+    assert_eq!(in_two_steps.await.unwrap().unwrap().detach().state, State::Started);
 
     // If it certainly cannot be started, nothing stays held.
     let refused = starting(&client);
     let received = member.next().await;
-    received.answer().await;
+    received.answer_without_start().await;
     member.next().await.refuse(Failure::new(ErrorReason::WrongState, "the reservation is EXPIRED")).await;
     assert!(matches!(refused.await.unwrap(), Err(CallError::Rejected(_))));
     let release = member.next().await;

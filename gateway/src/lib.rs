@@ -80,7 +80,6 @@ mod answer;
 mod api;
 mod config;
 mod envoy;
-#[doc(hidden)]
 pub mod explain;
 mod forecast;
 mod http;
@@ -90,26 +89,20 @@ mod lazy_timeout;
 pub mod limits;
 pub mod llm;
 mod metrics;
-mod moved;
 mod proxy;
 mod registry;
-#[doc(hidden)]
 pub mod review;
 mod serve;
-#[doc(hidden)]
 pub mod spans;
 mod trace_id;
 mod upstream;
 
-#[doc(hidden)]
 pub use api::openapi;
 pub use config::{
     Access, AccessMode, CompletionBound, ConfigProblem, Envoy, EnvoyCount, EnvoyUnit, GatewayConfig, Hosting,
-    IdentitySettings, IdentitySource, Ledger, Method, PathRule, Problem, Requests, Sdk, Upstream,
+    IdentitySettings, IdentitySource, Ledger, Method, PathRule, Requests, Sdk, Upstream,
 };
 use holdfast_client::admission::engine::tools::clock::unix_ms;
 pub use holdfast_client::admission::{NoReceipts, OperationReceipts};
 pub use llm::{Dialect, estimator_digest, satisfies_estimator};
-#[doc(hidden)]
-pub use moved::{openai, stand_in};
 pub use serve::{Gateway, JournalError, Readiness, Reloader, ServeError};

@@ -15,9 +15,6 @@ pub use holdfast_client::admission::engine::limits::{
     UNKNOWN_RETRY_MAX, UNUSED_ENDINGS_MAX,
 };
 
-#[doc(hidden)]
-pub use crate::moved::limits::*;
-
 /// Largest server-sent event that the gateway reads, bytes. A completion chunk has a few hundred bytes. A chunk with an image has
 /// a few million.
 pub const EVENT_BYTES_MAX: usize = 8 << 20;
@@ -95,10 +92,9 @@ pub const KEY_SESSION_LIFE: Duration = Duration::from_secs(12 * 3_600);
 /// How long a node may take to give out a session. It may have to ask the identity provider twice.
 pub const SIGN_IN_DEADLINE: Duration = Duration::from_secs(25);
 
-/// The description of the key in a one-time link to the console, before and after the sign-in.
-#[doc(hidden)]
+/// The description of the key in a one-time link to the console.
 pub const LINK_LABEL: &str = "one-time link to the console";
-#[doc(hidden)]
+/// The description of the key that replaces it at the sign-in.
 pub const LINK_SESSION_LABEL: &str = "console session from a one-time link";
 
 /// How long somebody may take to sign in at the identity provider.

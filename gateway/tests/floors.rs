@@ -18,7 +18,7 @@ const FLOORS: Floors = Floors {
         &["proxy", "api", "envoy"],
         &["http"],
         &["serve"],
-        &["lib", "moved"],
+        &["lib"],
     ],
     for_tests: &[],
 };

@@ -8,7 +8,7 @@ use holdfast_ledger::command::{
 use holdfast_ledger::ids::{ActorName, OperationId, RouteName, TenantId};
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Amounts, Book, Plan, ReservationId, Unit};
-use holdfast_proto::usage::{RowContext, put_row_by_rules, read_row};
+use holdfast_proto::usage::{RowContext, put_row, read_row};
 
 use crate::applied::{AppliedEntry, NodeApplied};
 use crate::evidence::NodeAudit;
@@ -206,7 +206,7 @@ impl Story {
                 RowContext { record: 1, at_ms: book.clock_ms(), currency: None, legs: &book.rows().legs };
             for row in &book.rows().rows {
                 let mut bytes = Vec::new();
-                put_row_by_rules(&mut bytes, row, book.rows().reversal(row), book.rules_version(), &context);
+                put_row(&mut bytes, row, book.rows().reversal(row), book.rules_version(), &context);
                 rows.push(RowFacts::of(read_row(&bytes, row.number, true).expect(WELL_FORMED)));
             }
         }

@@ -354,11 +354,9 @@ impl Tier {
 }
 
 /// The field of an invalid reserve whose labels have wrong names. Unlike a wrong value, only a program can cause that.
-#[doc(hidden)]
 pub const LABEL_NAMES_FIELD: &str = "labels.names";
 
 /// The field of a reserve that names a unit with the amount 0.
-#[doc(hidden)]
 pub const AMOUNT_UNITS_FIELD: &str = "amounts.units";
 
 /// Why a command changed no balance. The book checks the reasons in this order.

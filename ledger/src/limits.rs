@@ -210,9 +210,6 @@ pub const CATCH_UPS_PER_ENTRY_MAX: usize = COMMANDS_PER_ENTRY_MAX / 2;
 /// versions, and each lineage of its users replays them. Since rules version 7, [`EntryWork`] has a lower bound.
 pub const GENERATIONS_PASSED_PER_ENTRY_MAX: usize = 131_072;
 
-/// The earlier name of [`TENANT_VERSIONS_KEPT_MAX`].
-pub const GENERATIONS_KEPT_MAX: usize = TENANT_VERSIONS_KEPT_MAX;
-
 /// Most tenants whose record was set by a command.
 pub const TENANTS_MAX: usize = 1_000_000;
 
@@ -424,9 +421,6 @@ pub const RESERVATIONS_KEPT_MAX_EARLIER: usize = 16_000_000;
 
 /// Most accounts of the enforced lane. The book then refuses to open new ones.
 pub const ACCOUNTS_MAX: usize = 16_000_000;
-
-/// Most accounts of the shadow lane, besides [`ACCOUNTS_MAX`]. The shadow lane then decides nothing.
-pub const SHADOW_ACCOUNTS_MAX: usize = 4_000_000;
 
 /// The default part of a ceiling that one tenant may have while more than half of the ceiling is used, percent. So at least five
 /// tenants are needed to fill the second half.

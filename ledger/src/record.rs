@@ -485,9 +485,6 @@ pub struct ReservationEnd {
     pub debt: Amounts,
 }
 
-/// The earlier name of [`ReservationEnd`].
-pub type Ended = ReservationEnd;
-
 /// An id that was released before its reserve arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tombstone {

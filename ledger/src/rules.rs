@@ -24,9 +24,9 @@
 //! |   | labels; amounts for one subject; options of keys, and a million of them; the usage record;
 //! |   | the plan key `notify`; amounts in the events of a ladder; the platform's webhook; webhooks in Slack's form;
 //! |   | events of acts on the cluster |
-//! | 11 | the plan key `input_max` |
+//! | 11 | the plan key `input_max`;
 //! |   | reversals; an operator's report neither freezes nor is disputed; the used part of an ended boost becomes a grant |
-//! | 12 | the registry |
+//! | 12 | the registry; a full bucket stays full when it is raised; refunds arm alerts again; unknown usage of a shard returns nothing |
 //! | 13 | thresholds of tokens and money count what is spent; a larger allowance arms them; the event of a budget that refuses |
 //! | 14 | gateways count a dated name or a spelling of a model under the name that the plan lists;
 //! |   | an expired shard returns its slots before it is lost; the plan key `wait_max`; limits of upstreams;
@@ -55,6 +55,8 @@ pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
 pub const RULES_VERSION_MAX: u32 = 16;
+
+// The gates. Each is named after the feature that it guards, and several may have one number.
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -92,21 +94,8 @@ pub const SHORTER_ENTRIES: u32 = 8;
 /// The version since which the timer work at the beginning of an entry counts toward the work for the entry's new rows.
 pub const PACED_ENTRIES: u32 = 9;
 
-/// The version that keeps tenants apart: reports, disputed usage, a share of each ceiling, and an end for unknown usage.
-/// It also brought labels and the usage record.
-pub const NEIGHBOURS: u32 = 10;
-
-/// The version that brought refunds and `input_max`. Also, an operator's report neither freezes nor is
-/// disputed, and the used part of an ended boost becomes a grant.
-pub const ONE_BILL: u32 = 11;
-
 /// The version that brought the registry.
 pub const REGISTRY: u32 = 12;
-
-/// The version since which a full bucket stays full when it is raised. A refund allows threshold alerts again and names
-/// its tenant in its event, and a partial refund waits until a dispute is decided. Also, nothing comes back of a shard
-/// whose usage an operator reports as unknown.
-pub const PLAIN_CHANGES: u32 = 12;
 
 /// The version since which thresholds of tokens and money count what is spent, a larger allowance arms them again, and a budget that
 /// refuses requests has an event.
@@ -121,9 +110,6 @@ pub const SHARD_SLOTS: u32 = 14;
 /// The version since which the details of a request have its asked model, its attempts and its marks.
 pub const TRAILS: u32 = 14;
 
-/// The version that brought `wait_max`, the limits of upstreams, and reserves that a rate does not shorten.
-pub const CAPACITY: u32 = 14;
-
 /// The version that brought events about outages of upstreams, and webhooks in plain text.
 pub const UPSTREAM_ALERTS: u32 = 14;
 
@@ -131,7 +117,6 @@ pub const UPSTREAM_ALERTS: u32 = 14;
 pub const MODEL_NAMES: u32 = 15;
 
 /// The version from which a row of `settle_unknown_after` has the mark `lost`.
-#[doc(hidden)]
 pub const LOST_MARKS: u32 = 15;
 
 /// The version from which a gateway can close its shard after the shard was lost.
@@ -140,8 +125,6 @@ pub(crate) const LATE_SHARD_CLOSES: u32 = 15;
 /// The version that brought the plan keys `unit_name` and `refusal_advice`.
 pub(crate) const WORDING: u32 = 15;
 
-// The gates of the features that share a version above. Code asks for the feature that it needs.
-
 /// Commands have a sender, and a gateway marks the reservations that it runs itself.
 pub(crate) const SENDERS: u32 = 10;
 
@@ -149,7 +132,6 @@ pub(crate) const SENDERS: u32 = 10;
 pub(crate) const USAGE_REPORTS: u32 = 10;
 
 /// The usage record.
-#[doc(hidden)]
 pub const USAGE_RECORD: u32 = 10;
 
 /// Shared limits book a large overrun as disputed.
@@ -165,11 +147,9 @@ pub(crate) const TENANT_SHARES: u32 = 10;
 pub(crate) const UNKNOWN_USAGE_ENDS: u32 = 10;
 
 /// Every limit of a plan may apply to one request.
-#[doc(hidden)]
 pub const MANY_LEGS: u32 = 10;
 
 /// Labels of requests, keys and tenants.
-#[doc(hidden)]
 pub const LABELS: u32 = 10;
 
 /// A `match` may name tenants and tiers.
@@ -179,7 +159,6 @@ pub(crate) const AUDIENCES: u32 = 10;
 pub(crate) const SUBJECT_AMOUNTS: u32 = 10;
 
 /// Keys have options, and there may be a million of them.
-#[doc(hidden)]
 pub const KEY_OPTIONS: u32 = 10;
 
 /// The plan key `allowed_models`.
@@ -201,7 +180,7 @@ pub(crate) const ACT_EVENTS: u32 = 10;
 pub(crate) const PLATFORM_WEBHOOKS: u32 = 10;
 
 /// Old plans are kept as long as untouched lineages depend on them.
-pub(crate) const FORMATIVE_PLANS: u32 = 10;
+pub const FORMATIVE_PLANS: u32 = 10;
 
 /// The command `Reverse`.
 pub(crate) const REFUNDS: u32 = 11;
@@ -216,14 +195,12 @@ pub(crate) const BOOST_GRANTS: u32 = 11;
 pub(crate) const PRICE_INPUT_MAX: u32 = 11;
 
 /// The column `free_attempts`.
-#[doc(hidden)]
 pub const FREE_ATTEMPTS: u32 = 11;
 
 /// A full bucket stays full when it is raised.
 pub(crate) const FULL_BUCKETS: u32 = 12;
 
 /// A refund arms alerts again, names its tenant, is marked in its row, and waits for a dispute if it is partial.
-#[doc(hidden)]
 pub const REFUND_EFFECTS: u32 = 12;
 
 /// Nothing comes back of a shard whose usage an operator reports as unknown.
@@ -233,42 +210,33 @@ pub(crate) const UNKNOWN_SHARD_USAGE: u32 = 12;
 pub(crate) const CAPITALS: u32 = 12;
 
 /// The plan key `wait_max`. It is the first key of a plan's extension.
-#[doc(hidden)]
 pub const WAITING: u32 = 14;
 
 /// Limits of upstreams, and the option `full_rate` of a reserve.
-#[doc(hidden)]
 pub const PROVIDER_QUOTAS: u32 = 14;
 
 /// The command `LowerHold`.
-#[doc(hidden)]
 pub const LOWERED_HOLDS: u32 = 15;
 
 /// The option `key_only` of a reserve.
-#[doc(hidden)]
 pub const KEYED_RETRIES: u32 = 15;
 
 /// The option `next_attempt` of a reserve.
-#[doc(hidden)]
 pub const NEXT_ATTEMPTS: u32 = 15;
 
 /// Rates hold and book `rate_tokens`, may have `counts`, and their debt makes no event.
-#[doc(hidden)]
 pub const RATE_TOKENS: u32 = 15;
 
 /// An attempt that holds slots has a short usage deadline.
 pub(crate) const ATTEMPT_DEADLINES: u32 = 15;
 
 /// The key `output_max` of a price.
-#[doc(hidden)]
 pub const PRICE_OUTPUT_MAX: u32 = 15;
 
 /// The key `final` of a price.
-#[doc(hidden)]
 pub const FINAL_PRICES: u32 = 15;
 
 /// The column `waited_ms`.
-#[doc(hidden)]
 pub const WAIT_TIMES: u32 = 15;
 
 /// The tier of a budget counts what its alerts count, and the least that the request needs.
@@ -278,19 +246,15 @@ pub(crate) const SPENT_TIERS: u32 = 16;
 pub(crate) const DISPLACED_VALUES: u32 = 16;
 
 /// Traffic reports count the requests that a full ceiling has refused.
-#[doc(hidden)]
 pub const CEILING_REFUSALS: u32 = 16;
 
 /// A row of the usage record has its tenant's tier.
-#[doc(hidden)]
 pub const TIERS_IN_ROWS: u32 = 16;
 
 /// The column `waited_for`.
-#[doc(hidden)]
 pub const WAIT_CAUSES: u32 = 16;
 
 /// The command `SetKeyExpiry`, and the event that announces the expiry of a key.
-#[doc(hidden)]
 pub const KEY_EXPIRIES: u32 = 16;
 
 /// A lowered bucket remembers what it lacked.

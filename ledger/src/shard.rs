@@ -229,7 +229,7 @@ impl SlotReturn {
     }
 }
 
-/// A shard in the book's table. New fields go here: [`Shard`] is part of the client crate's API, and must not grow.
+/// A shard in the book's table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ShardRow {
     pub(crate) shard: Shard,

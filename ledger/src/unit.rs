@@ -87,7 +87,6 @@ impl Amounts {
     }
 
     /// The same units, each with at most its amount in `most`. A unit that `most` lacks keeps its amount.
-    #[doc(hidden)]
     #[must_use]
     pub fn capped_at(mut self, most: &Amounts) -> Self {
         for (unit, cap) in most.iter() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_ledger::command::{Command, EntryHeader, EpochBounds, PublishPlan, Request, Reserve};
-use holdfast_ledger::rules::NEIGHBOURS;
+use holdfast_ledger::rules::{FORMATIVE_PLANS, MANY_LEGS};
 use holdfast_ledger::{Amounts, Answer, Book, Plan, Refusal, ReservationId, Unit};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -85,9 +85,9 @@ fn remaining(rules_version: u32, rules: &[(u64, &str)], at_ms: u64, publishes: u
 #[test]
 fn an_idle_tenant_keeps_what_it_carried_over() {
     let rules = [(0, "period: { limit: 1000, carry_over: 500, every: 1h }")];
-    assert_eq!(remaining(NEIGHBOURS - 1, &rules, HOUR_MS + 1, 66), 1_000);
+    assert_eq!(remaining(FORMATIVE_PLANS - 1, &rules, HOUR_MS + 1, 66), 1_000);
     for publishes in [0, 66, 140] {
-        assert_eq!(remaining(NEIGHBOURS, &rules, HOUR_MS + 1, publishes), 1_500);
+        assert_eq!(remaining(FORMATIVE_PLANS, &rules, HOUR_MS + 1, publishes), 1_500);
     }
 }
 
@@ -99,7 +99,7 @@ fn what_is_carried_adds_up_over_the_plans_of_several_epochs() {
         (2 * HOUR_MS + 1, "period: { limit: 400, carry_over: 5000, every: 1h }"),
     ];
     for publishes in [0, 140] {
-        assert_eq!(remaining(NEIGHBOURS, &rules, 3 * HOUR_MS + 1, publishes), 1_100);
+        assert_eq!(remaining(FORMATIVE_PLANS, &rules, 3 * HOUR_MS + 1, publishes), 1_100);
     }
 }
 
@@ -107,7 +107,7 @@ fn what_is_carried_adds_up_over_the_plans_of_several_epochs() {
 fn a_raised_bucket_of_an_idle_tenant_fills_at_its_rate() {
     let rules = [(0, "bucket: { amount: 100, per: 1h }"), (1, "bucket: { amount: 1000, per: 1h }")];
     for publishes in [0, 140] {
-        assert_eq!(remaining(NEIGHBOURS, &rules, HOUR_MS / 2 + 1, publishes), 600);
+        assert_eq!(remaining(FORMATIVE_PLANS, &rules, HOUR_MS / 2 + 1, publishes), 600);
     }
 }
 
@@ -121,9 +121,9 @@ fn a_request_can_meet_more_than_32_limits() {
         ledger.publish(0, &(0..limits).map(limit).collect::<String>());
         ledger.reserve(1)
     };
-    assert_eq!(answer(NEIGHBOURS - 1, 33), Answer::Refused(Refusal::Overloaded { ceiling: "legs" }));
+    assert_eq!(answer(MANY_LEGS - 1, 33), Answer::Refused(Refusal::Overloaded { ceiling: "legs" }));
     for limits in [33, holdfast_ledger::limits::LIMITS_PER_PLAN_MAX] {
-        let Answer::Reservation(receipt) = answer(NEIGHBOURS, limits) else { panic!("refused") };
+        let Answer::Reservation(receipt) = answer(MANY_LEGS, limits) else { panic!("refused") };
         assert_eq!(receipt.hold.legs.len(), limits);
     }
 }

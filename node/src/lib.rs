@@ -64,7 +64,6 @@ pub mod http;
 pub mod limits;
 pub mod membership;
 pub mod metrics;
-mod moved;
 mod on_tokio;
 pub mod peers;
 pub mod propose;
@@ -79,6 +78,3 @@ mod tasks;
 pub mod testing;
 pub mod usage;
 mod webhooks;
-
-#[doc(hidden)]
-pub use crate::moved::root::*;

@@ -37,7 +37,6 @@ pub fn wait_ms<'a>(
 }
 
 /// Whether an enforced limit would refuse the request even if everything that is held or lent to gateways came back.
-#[doc(hidden)]
 pub fn is_spent(row: &v1::QuotaLine, requested: Amounts) -> bool {
     let needed = Unit::of_number(row.unit).and_then(|unit| requested.get(unit)).unwrap_or(1);
     let at_best = row.remaining.map(|left| left.saturating_add(row.held).saturating_add(row.in_shards));
@@ -46,7 +45,6 @@ pub fn is_spent(row: &v1::QuotaLine, requested: Amounts) -> bool {
 
 /// A better message for a refusal, if another limit is spent and stays in the way for longer. The ledger names only the
 /// first limit that refuses. `rows` are those that count the request.
-#[doc(hidden)]
 pub fn explain_spent_limit<'a>(
     failure: &Failure,
     rows: impl Iterator<Item = &'a v1::QuotaLine>,
@@ -71,7 +69,6 @@ pub fn explain_spent_limit<'a>(
 }
 
 /// Corrects the message and the wait of a refusal by its quota rows. All of these rows must count the request.
-#[doc(hidden)]
 pub fn correct_advice(failure: &mut Failure, requested: Amounts) {
     if let Some(message) = explain_spent_limit(failure, failure.facts.quota.iter(), requested) {
         failure.message = message;
@@ -191,17 +188,8 @@ pub fn used_up_at_ms(row: &v1::QuotaLine, now_ms: u64) -> Option<u64> {
     at_this_pace_ms(row.used.saturating_add(row.held), remaining, start_ms..reset_ms, now_ms)
 }
 
-/// Adds the cost of a request's tokens. `prompt` of them are input, the others output. False: the request names money itself, no
-/// limit counts money, or there is no price. Unlike a gateway, it knows no aliases, dates or spellings of a model.
-pub fn add_price(plan: &Plan, request: &mut Request, prompt: u64) -> bool {
-    let model = request.model.as_ref().map_or("", |model| model.as_str());
-    let price = plan.prices.as_ref().and_then(|prices| prices.price(model));
-    let counts_money = plan.limits_for(request).any(|limit| limit.unit == Unit::Micros);
-    counts_money && add_cost(request, price.map(|price| &**price), prompt)
-}
-
-/// As [`add_price`], for a caller that has found the price, and a limit that counts money.
-#[doc(hidden)]
+/// Adds the cost of a request's tokens. `prompt` of them are input, the others output. False: the request names money itself, or
+/// there is no price.
 pub fn add_cost(request: &mut Request, price: Option<&Price>, prompt: u64) -> bool {
     if request.amounts.get(Unit::Micros).is_some() {
         return false;

@@ -49,13 +49,6 @@ pub mod usage;
 mod varint;
 pub mod words;
 
-/// The paths that these modules had in earlier releases.
-#[doc(hidden)]
-pub use convert::{
-    adjust, amounts, answers, commands, credentials, disputes, events, members, operators, plans, queries,
-    receipt, shadow, shards, tenants, traffic, webhooks,
-};
-
 pub use failure::{Facts, Failure, LeaderHint};
 pub use field::FieldError;
 pub use holdfast_ledger as ledger;

@@ -7,7 +7,6 @@ mod golden_bytes;
 mod golden_records;
 mod hot_commands;
 mod long_log;
-mod released;
 mod round_trip;
 mod support;
 mod tables;

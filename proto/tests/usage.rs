@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_ledger::plan::{Price, TokenClasses};
+use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_ledger::usage::{Change, Content, Row, RowLeg};
 use holdfast_ledger::{Amounts, Command, Unit};
 use holdfast_proto::log::{decode_entry, encode_entry};
@@ -162,6 +163,8 @@ fn a_stored_row_is_a_message_and_its_summary_agrees_with_its_columns() {
         usage::put_row(
             &mut stored,
             &row,
+            None,
+            RULES_VERSION_FIRST,
             &RowContext { record: 9, at_ms: 5, currency: Some("EUR"), legs: &[] },
         );
         let whole = usage::read_row(&stored, number, true).unwrap();
@@ -217,7 +220,13 @@ fn the_stored_bytes_of_a_row_stay() {
         details: Default::default(),
     };
     let mut stored = Vec::new();
-    usage::put_row(&mut stored, &row, &RowContext { record: 9, at_ms: 8, currency: None, legs: &[leg] });
+    usage::put_row(
+        &mut stored,
+        &row,
+        None,
+        RULES_VERSION_FIRST,
+        &RowContext { record: 9, at_ms: 8, currency: None, legs: &[leg] },
+    );
     let hex = hex::encode(&stored);
     assert_eq!(
         hex,

@@ -66,8 +66,6 @@ pub struct Plan {
     pub shards: u32,
     /// The maximum number of commands in one message of a stream.
     pub batch: usize,
-    /// Whether to use the stream of the first release.
-    pub old_stream: bool,
     /// Time before counting begins: connections are made, accounts opened, caches filled.
     pub warm_up: Duration,
     /// Measured time, in seconds.
@@ -181,7 +179,7 @@ async fn connect(plan: &Plan) -> Outcome<Vec<Client>> {
     for _ in 0..plan.gateways {
         let builder = calls::with_tls(Client::builder(&plan.endpoints), plan.certificates.as_ref());
         let builder = builder.deadline(COMMAND_DEADLINE).batch_max(plan.batch);
-        let builder = Token::add_to_builder(plan.token.as_ref(), builder.only_batch(plan.old_stream));
+        let builder = Token::add_to_builder(plan.token.as_ref(), builder);
         clients.push(builder.connect().await.map_err(|error| calls::failure("connect", error))?);
     }
     Ok(clients)

@@ -12,7 +12,6 @@ use crate::error::CallError;
 /// Begins the reason of each freeze that a close makes.
 const CLOSED: &str = "closed: ";
 
-#[doc(hidden)]
 impl Client {
     /// Freezes a tenant on every route, and removes its keys. Its record and its usage stay. Returns whether a freeze is new,
     /// and the ids of the keys.

@@ -17,7 +17,6 @@ const STEPS_DAYS: [u64; 4] = [2, 16, 128, u64::MAX];
 /// The most values of one filter.
 const KEYS_PER_REPORT: usize = 256;
 
-#[doc(hidden)]
 impl Client {
     /// For the id of each key with a request in the record, the day of its last one, as `YYYY-MM-DD` in UTC.
     pub async fn find_last_uses(

@@ -47,10 +47,11 @@ pub struct Key {
 }
 
 /// Why a key does not work. Gateways and nodes refuse its requests before any limit is asked.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub enum KeyStop {
+    /// It has expired.
     Expired,
+    /// Its holder is frozen.
     PersonFrozen,
     /// Its holder was removed, has left the team or has not signed in for too long. The text says which.
     Holder(String),
@@ -90,7 +91,6 @@ impl Key {
     }
 
     /// Turns the ledger's explanation of a request into a refusal, if this key does not work. The ledger knows only the key's labels.
-    #[doc(hidden)]
     pub fn correct_explanation(&self, explanation: &mut v1::ExplainResponse) {
         let stop = self.entry.as_ref().and_then(|entry| KeyStop::find(entry, explanation.at_ms));
         let (reason, why) = match &stop {
@@ -305,7 +305,6 @@ impl Client {
     }
 
     /// The subjects with an amount of their own that have all values of `filter`.
-    #[doc(hidden)]
     pub async fn list_matching_subjects(
         &self,
         filter: &v1::LimitSubject,

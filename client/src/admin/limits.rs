@@ -78,7 +78,6 @@ impl Client {
     }
 
     /// As [`Client::explain`]. With `lines`, it also tells whether the request would stop at a line or a quota.
-    #[doc(hidden)]
     pub async fn explain_with(
         &self,
         request: &Request,

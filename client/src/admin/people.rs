@@ -24,20 +24,17 @@ impl Client {
     }
 
     /// For gateways: exchanges a token for a session.
-    #[doc(hidden)]
     pub async fn sign_in(&self, request: v1::SignInRequest) -> Result<v1::SignInResponse, CallError> {
         self.later_unary(Kind::Repeatable, request, methods::PEOPLE_SIGN_IN).await
     }
 
     /// For gateways: ends a session.
-    #[doc(hidden)]
     pub async fn sign_out(&self, session: &str) -> Result<(), CallError> {
         let request = v1::SignOutRequest { session: session.to_owned() };
         self.later_unary(Kind::Repeatable, request, methods::PEOPLE_SIGN_OUT).await.map(drop)
     }
 
     /// For gateways: what they need of a record.
-    #[doc(hidden)]
     pub async fn find_person(&self, request: v1::FindPersonRequest) -> Result<v1::PersonRecord, CallError> {
         Ok(self.later_unary(Kind::Read, request, methods::PEOPLE_FIND).await?.record.unwrap_or_default())
     }

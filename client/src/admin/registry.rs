@@ -7,7 +7,6 @@ use crate::client::Client;
 use crate::core::Kind;
 use crate::error::CallError;
 
-#[doc(hidden)]
 impl Client {
     /// Sets or removes an entry, if it has the expected version. After an *unknown* outcome, repeat the same request.
     pub async fn write_entry(

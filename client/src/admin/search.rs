@@ -54,7 +54,6 @@ impl Client {
 
     /// The names of these subjects that are new, and differ from another name only in case, spaces or invisible
     /// characters.
-    #[doc(hidden)]
     pub async fn search_twins(&self, subjects: Vec<v1::TwinSubject>) -> Result<Vec<v1::Twin>, CallError> {
         let request = v1::SearchTwinsRequest { subjects };
         Ok(self.later_unary(Kind::Read, request, methods::SEARCH_TWINS).await?.twins)

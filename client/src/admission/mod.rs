@@ -21,6 +21,7 @@
 //! ```
 
 mod admitted;
+// `engine` is public only for Holdfast's own gateway, and `memory` for tests.
 #[doc(hidden)]
 pub mod engine;
 mod limiter;
@@ -36,20 +37,3 @@ pub use admitted::Admitted;
 pub use engine::receipts::{NoReceipts, OperationReceipts};
 pub use limiter::Limiter;
 pub use options::{LimiterError, LimiterOptions};
-
-/// The earlier name of [`engine`], with the earlier paths of its modules.
-#[doc(hidden)]
-pub mod parts {
-    pub use super::engine::link::{breaker, ledger_breaker, members, outage};
-    pub use super::engine::reports::{details, runs, traffic};
-    pub use super::engine::tools::clock::unix_ms;
-    pub use super::engine::tools::{log_throttle, names, spans};
-    pub use super::engine::*;
-    #[cfg(feature = "test-util")]
-    pub use super::memory;
-
-    pub mod operations {
-        pub use crate::admission::engine::operations::*;
-        pub use crate::admission::engine::receipts::{NoReceipts, OperationReceipts};
-    }
-}

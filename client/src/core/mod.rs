@@ -37,5 +37,4 @@ pub use lookout::{Finding, Lookout};
 pub use operation::{Asked, Operation, OperationEnd, OperationStep};
 pub use reconcile::{Reconcile, ReconcileStep, Reconciled};
 pub use routes::Routes;
-#[doc(hidden)]
 pub use wait::Waiter;

@@ -30,19 +30,16 @@ impl Waiter {
     }
 
     /// The place, once the request has one.
-    #[doc(hidden)]
     pub fn place(&self) -> Option<ReservationId> {
         self.place.map(|place| place.id)
     }
 
     /// Notes that the reserve `id` was admitted with a next attempt. The place stays, so that this attempt can name it.
-    #[doc(hidden)]
     pub fn keep_place(&mut self, id: ReservationId) {
         self.place.get_or_insert(PlaceInLine { id, until_ms: 0 });
     }
 
     /// Forgets the place. A further wait begins at the end of the line.
-    #[doc(hidden)]
     pub fn leave_line(&mut self) {
         self.place = None;
     }

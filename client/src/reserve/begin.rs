@@ -110,8 +110,8 @@ impl Client {
         if !reservation.is_new() || reservation.receipt().operation.as_ref() == Some(&operation) {
             return Ok(reservation);
         }
-        // The member reserved without starting. Members of an earlier release always do this, and others sometimes do. An id that
-        // the caller has chosen may also be started with another operation, and then the ledger refuses this start.
+        // A member reserves without starting if it cannot be sure that the id is new. An id that the caller
+        // has chosen may also be started with another operation, and then the ledger refuses this start.
         let id = reservation.detach().id;
         let undo = UndoGuard::new(self, id, Some(operation.clone()));
         match self.with_remaining_deadline(began).submit(Command::Start(Start { id, operation })).await {

@@ -97,7 +97,6 @@ impl Client {
     /// # Errors
     /// - *Invalid* with UNSUPPORTED before rules version 15.
     /// - *Rejected* with WRONG_STATE unless it is STARTED, and with CONFLICT if it was started with another operation.
-    #[doc(hidden)]
     pub async fn lower_hold(
         &self,
         id: ReservationId,

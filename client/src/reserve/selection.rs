@@ -55,7 +55,7 @@ impl AnswerSelection<Decided> {
 }
 
 impl AnswerSelection<FastAnswer> {
-    /// Asks only for the fields that the caller cannot know. A member of an earlier release still sends the whole receipt.
+    /// Asks only for the fields that the caller cannot know.
     pub(crate) fn changes_only() -> Self {
         AnswerSelection {
             receipt: false,

@@ -1,7 +1,5 @@
 //! The stream of `FastLedger`, written with the generated code as a member in another language would be.
 
-use std::sync::atomic::Ordering;
-
 use holdfast_client::v1::batch_answer::Outcome;
 use holdfast_client::v1::batch_command::Command as Wire;
 use holdfast_client::v1::command_answer::Outcome as Done;
@@ -15,20 +13,14 @@ use super::Member;
 
 #[tonic::async_trait]
 impl FastLedger for Member {
-    type CommandsStream = BoxStream<v1::FastResponse>;
-
     async fn commands(
         &self,
         request: Request<Streaming<v1::FastRequest>>,
-    ) -> Result<Response<Self::CommandsStream>, Status> {
-        if self.is_old.load(Ordering::SeqCst) {
-            // As the gRPC library answers if a member lacks a service.
-            return Err(Status::unimplemented(""));
-        }
+    ) -> Result<Response<BoxStream<v1::FastResponse>>, Status> {
         let (metadata, _, messages) = request.into_parts();
         let commands =
             |message: v1::FastRequest| message.commands.into_iter().map(batched).collect::<Vec<_>>();
-        let answers = self.open(&metadata, true, messages.map_while(Result::ok).map(commands))?;
+        let answers = self.open(&metadata, messages.map_while(Result::ok).map(commands))?;
         let answers = answers.map(|message| message.map(fast));
         Ok(Response::new(Box::pin(answers)))
     }

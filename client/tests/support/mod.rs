@@ -4,7 +4,7 @@
 mod fast;
 mod usage;
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tokio_stream::{Stream, StreamExt};
 use tonic::metadata::MetadataMap;
 use tonic::transport::Server;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 /// The longest time that a test waits for anything.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,8 +50,6 @@ pub struct ReceivedCommand {
     pub command: v1::BatchCommand,
     /// The operation that a reserve also starts; empty: none.
     pub start: String,
-    /// Whether it came over `FastLedger`.
-    pub is_fast: bool,
     /// Which message of the stream it came in, from 1.
     pub message: usize,
     answers: mpsc::Sender<Result<v1::BatchResponse, Status>>,
@@ -68,8 +66,6 @@ struct Member {
     received: mpsc::UnboundedSender<ReceivedCommand>,
     published: mpsc::UnboundedSender<Published>,
     streams: Arc<AtomicUsize>,
-    /// Whether it lacks `FastLedger`.
-    is_old: Arc<AtomicBool>,
     /// If set, new streams are refused with this status.
     refusal: Arc<Mutex<Option<Status>>>,
     list: Arc<Mutex<v1::ListMembersResponse>>,
@@ -95,7 +91,6 @@ impl Fake {
             received: received_to,
             published: published_to,
             streams: Arc::default(),
-            is_old: Arc::default(),
             refusal: Arc::default(),
             list: Arc::default(),
             credential: Arc::default(),
@@ -129,11 +124,6 @@ impl Fake {
         let mut list = self.member.list.lock().unwrap();
         list.leader = Some(v1::Leader { node_id: 1, address: leader.address.clone() });
         list.term = term;
-    }
-
-    /// Whether new streams find a member of an earlier release.
-    pub fn is_old(&self, is_old: bool) {
-        self.member.is_old.store(is_old, Ordering::SeqCst);
     }
 
     /// Refuses every new stream from now on.
@@ -240,6 +230,12 @@ impl ReceivedCommand {
         self.answer_with(v1::CommandAnswer { revision: 1, digest: None, outcome: Some(done) }).await;
     }
 
+    /// Answers a reserve that should also start as a member does that only reserves.
+    pub async fn answer_without_start(&self) {
+        let done = Done::Receipt(receipt(self.id(), v1::ReservationState::Reserved, None));
+        self.answer_with(v1::CommandAnswer { revision: 1, digest: None, outcome: Some(done) }).await;
+    }
+
     pub async fn tombstone(&self) {
         let done = Done::Tombstone(v1::Tombstone { id: self.id() });
         self.answer_with(v1::CommandAnswer { revision: 1, digest: None, outcome: Some(done) }).await;
@@ -270,7 +266,6 @@ impl Member {
     fn open(
         &self,
         metadata: &MetadataMap,
-        is_fast: bool,
         mut messages: impl Stream<Item = Vec<(v1::BatchCommand, String)>> + Send + Unpin + 'static,
     ) -> Result<ReceiverStream<Result<v1::BatchResponse, Status>>, Status> {
         let credential = metadata.get("authorization");
@@ -288,7 +283,7 @@ impl Member {
                 message += 1;
                 for (command, start) in commands {
                     let answers = answers.clone();
-                    let _ = received.send(ReceivedCommand { command, start, is_fast, message, answers });
+                    let _ = received.send(ReceivedCommand { command, start, message, answers });
                 }
             }
         });
@@ -298,43 +293,6 @@ impl Member {
 
 #[tonic::async_trait]
 impl Ledger for Member {
-    type BatchStream = ReceiverStream<Result<v1::BatchResponse, Status>>;
-
-    async fn batch(
-        &self,
-        request: Request<Streaming<v1::BatchRequest>>,
-    ) -> Result<Response<Self::BatchStream>, Status> {
-        let (metadata, _, messages) = request.into_parts();
-        let commands = |batch: v1::BatchRequest| {
-            batch.commands.into_iter().map(|command| (command, String::new())).collect::<Vec<_>>()
-        };
-        self.open(&metadata, false, messages.map_while(Result::ok).map(commands)).map(Response::new)
-    }
-
-    async fn reserve(&self, _: Request<v1::ReserveRequest>) -> Answered {
-        Err(unscripted())
-    }
-    async fn start(&self, _: Request<v1::StartRequest>) -> Answered {
-        Err(unscripted())
-    }
-    async fn settle(&self, _: Request<v1::SettleRequest>) -> Answered {
-        Err(unscripted())
-    }
-    async fn correct(&self, _: Request<v1::CorrectRequest>) -> Answered {
-        Err(unscripted())
-    }
-    async fn renew(&self, _: Request<v1::RenewRequest>) -> Answered {
-        Err(unscripted())
-    }
-    async fn release(&self, _: Request<v1::ReleaseRequest>) -> Answered {
-        Err(unscripted())
-    }
-    async fn report(&self, _: Request<v1::ReportRequest>) -> Answered {
-        Err(unscripted())
-    }
-    async fn report_unknown(&self, _: Request<v1::ReportUnknownRequest>) -> Answered {
-        Err(unscripted())
-    }
     async fn get_reservation(
         &self,
         _: Request<v1::GetReservationRequest>,
@@ -344,49 +302,13 @@ impl Ledger for Member {
     }
 }
 
-type Answered = Result<Response<v1::CommandAnswer>, Status>;
-
-fn unscripted() -> Status {
-    Status::unimplemented("not scripted")
-}
-
 #[tonic::async_trait]
 impl Members for Member {
-    async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusResponse>, Status> {
-        Err(unscripted())
-    }
     async fn list(
         &self,
         _: Request<v1::ListMembersRequest>,
     ) -> Result<Response<v1::ListMembersResponse>, Status> {
         Ok(Response::new(self.list.lock().unwrap().clone()))
-    }
-    async fn transfer_leader(
-        &self,
-        _: Request<v1::TransferLeaderRequest>,
-    ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        Err(unscripted())
-    }
-    async fn add(&self, _: Request<v1::AddMemberRequest>) -> Result<Response<v1::MemberChange>, Status> {
-        Err(unscripted())
-    }
-    async fn promote(
-        &self,
-        _: Request<v1::PromoteMemberRequest>,
-    ) -> Result<Response<v1::MemberChange>, Status> {
-        Err(unscripted())
-    }
-    async fn remove(
-        &self,
-        _: Request<v1::RemoveMemberRequest>,
-    ) -> Result<Response<v1::MemberChange>, Status> {
-        Err(unscripted())
-    }
-    async fn replace(
-        &self,
-        _: Request<v1::ReplaceMemberRequest>,
-    ) -> Result<Response<v1::MemberChange>, Status> {
-        Err(unscripted())
     }
 }
 
@@ -401,33 +323,12 @@ impl Plans for Member {
         let answer = answered.await.map_err(|_| Status::internal("the test forgot it"))?;
         answer.map(Response::new)
     }
-    async fn get(&self, _: Request<v1::GetPlanRequest>) -> Result<Response<v1::GetPlanResponse>, Status> {
-        Err(unscripted())
-    }
     async fn list(
         &self,
         _: Request<v1::ListPlansRequest>,
     ) -> Result<Response<v1::ListPlansResponse>, Status> {
         let generation = self.record.lock().unwrap().generation;
         Ok(Response::new(v1::ListPlansResponse { generation, ..Default::default() }))
-    }
-    async fn diff(
-        &self,
-        _: Request<v1::DiffPlansRequest>,
-    ) -> Result<Response<v1::DiffPlansResponse>, Status> {
-        Err(unscripted())
-    }
-    async fn rollback(
-        &self,
-        _: Request<v1::RollbackRequest>,
-    ) -> Result<Response<v1::PublishResponse>, Status> {
-        Err(unscripted())
-    }
-    async fn status(
-        &self,
-        _: Request<v1::PlanStatusRequest>,
-    ) -> Result<Response<v1::PlanStatusResponse>, Status> {
-        Err(unscripted())
     }
     async fn set_tenant(
         &self,
@@ -459,59 +360,12 @@ impl Plans for Member {
         &self,
         request: Request<v1::ListTenantsRequest>,
     ) -> Result<Response<v1::ListTenantsResponse>, Status> {
-        let page = request.into_inner().page.ok_or_else(unscripted)?;
+        let page =
+            request.into_inner().page.ok_or_else(|| Status::unimplemented("only pages are scripted"))?;
         let all = ["acme", "beta", "gamma"];
         let at = all.iter().take_while(|tenant| **tenant <= page.after.as_str()).count();
         let tenants = vec![v1::TenantEntry { tenant: all[at].into(), record: None }];
         let next = if at + 1 < all.len() { all[at].into() } else { String::new() };
         Ok(Response::new(v1::ListTenantsResponse { revision: 0, generation: at as u64 + 1, tenants, next }))
-    }
-    async fn set_credential(
-        &self,
-        _: Request<v1::SetCredentialRequest>,
-    ) -> Result<Response<v1::SetCredentialResponse>, Status> {
-        Err(unscripted())
-    }
-    async fn get_credential(
-        &self,
-        _: Request<v1::GetCredentialRequest>,
-    ) -> Result<Response<v1::FindCredentialResponse>, Status> {
-        Err(unscripted())
-    }
-    async fn set_key(
-        &self,
-        _: Request<v1::SetKeyRequest>,
-    ) -> Result<Response<v1::SetCredentialResponse>, Status> {
-        Err(unscripted())
-    }
-    async fn remove_credential(
-        &self,
-        _: Request<v1::RemoveCredentialRequest>,
-    ) -> Result<Response<v1::SetCredentialResponse>, Status> {
-        Err(unscripted())
-    }
-    async fn list_credentials(
-        &self,
-        _: Request<v1::ListCredentialsRequest>,
-    ) -> Result<Response<v1::ListCredentialsResponse>, Status> {
-        Err(unscripted())
-    }
-    async fn find_credential(
-        &self,
-        _: Request<v1::FindCredentialRequest>,
-    ) -> Result<Response<v1::FindCredentialResponse>, Status> {
-        Err(unscripted())
-    }
-    async fn set_webhook(
-        &self,
-        _: Request<v1::SetWebhookRequest>,
-    ) -> Result<Response<v1::SetWebhookResponse>, Status> {
-        Err(unscripted())
-    }
-    async fn list_webhooks(
-        &self,
-        _: Request<v1::ListWebhooksRequest>,
-    ) -> Result<Response<v1::ListWebhooksResponse>, Status> {
-        Err(unscripted())
     }
 }

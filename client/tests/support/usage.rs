@@ -4,7 +4,7 @@ use holdfast_client::v1;
 use holdfast_client::v1::usage_server::Usage;
 use tonic::{Request, Response, Status};
 
-use super::{Member, unscripted};
+use super::Member;
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -16,12 +16,6 @@ impl Usage for Member {
     ) -> Result<Response<v1::ListTopResponse>, Status> {
         // As the gRPC library answers if a member of an earlier release lacks a service.
         Err(Status::unimplemented(""))
-    }
-    async fn report_traffic(
-        &self,
-        _: Request<v1::ReportTrafficRequest>,
-    ) -> Result<Response<v1::ReportTrafficResponse>, Status> {
-        Err(unscripted())
     }
     async fn list_traffic(
         &self,

@@ -28,7 +28,7 @@ pub use clouds::Hosting;
 pub use connections::{Access, AccessMode, Ledger, Requests};
 pub use envoy::{Envoy, EnvoyCount, EnvoyUnit};
 pub(crate) use headers::{TRANSPORT_HEADERS, names_secret, parse_header_name, parse_header_value};
-pub use holdfast_config::{ConfigProblem, ConfigProblem as Problem};
+pub use holdfast_config::ConfigProblem;
 pub use holdfast_identities::{IdentitySettings, IdentitySource};
 pub use paths::{Method, PathRule};
 pub(crate) use secrets::{ApiKey, Source};
@@ -67,31 +67,24 @@ pub struct GatewayConfig {
     /// for tests on one machine: requires a loopback address.
     pub dev_identity: bool,
     /// The newest rules version that the gateway supports. Tests set an older one to simulate an earlier release.
-    #[doc(hidden)]
     #[serde(skip)]
     pub rules_version: u32,
     /// The interval at which the gateway checks its emergency shards, ms.
-    #[doc(hidden)]
     #[serde(skip)]
     pub shard_round_ms: u64,
     /// The interval at which the gateway reports its traffic to the ledger, ms.
-    #[doc(hidden)]
     #[serde(skip)]
     pub traffic_round_ms: u64,
     /// The pause before the gateway asks for a background response for the first time, ms.
-    #[doc(hidden)]
     #[serde(skip)]
     pub response_pause_ms: u64,
     /// How far the gateway's clock seems to be ahead, ms. Tests set it to simulate a wrong clock.
-    #[doc(hidden)]
     #[serde(skip)]
     pub clock_skew_ms: i64,
     /// Whether the ledger has made-up usage. `holdfast dev` sets it, and the console says so.
-    #[doc(hidden)]
     #[serde(skip)]
     pub demo_data: bool,
     /// Whether an empty `upstreams` means that there is no provider, instead of the one of `upstream`. `holdfast up` sets it.
-    #[doc(hidden)]
     #[serde(skip)]
     pub only_listed_upstreams: bool,
     /// The certificates for callers and Envoy. Empty: no TLS.

@@ -26,9 +26,13 @@ const ANSWERS_COUNT_MS: u64 = 24 * 3_600_000;
 
 /// A request that is not made.
 pub struct Trial<'a> {
+    /// Asks the ledger.
     pub client: &'a Client,
+    /// The active plan.
     pub policy: &'a Policy,
+    /// What is known of the upstreams.
     pub knowledge: Knowledge<'a>,
+    /// The request's labels.
     pub labels: SentLabels,
     /// How many of the request's tokens are input.
     pub prompt_tokens: u64,
@@ -38,14 +42,18 @@ pub struct Trial<'a> {
 
 /// What is known of the upstreams.
 pub enum Knowledge<'a> {
+    /// The upstreams of a running gateway.
     Gateway(Site<'a>),
     /// Only what the plan's quotas say, or that only `upstream` has the model.
     Plan {
+        /// The only upstream that has the model.
         upstream: Option<&'a str>,
     },
 }
 
+/// What would become of a request.
 pub struct Prediction {
+    /// The ledger's answer.
     pub answer: v1::ExplainResponse,
     /// The request as the ledger got it.
     pub request: NamedRequest,

@@ -39,7 +39,6 @@ impl OwnCertificates {
 
 impl GatewayConfig {
     /// Why a gateway could not start with its certificates, or why nodes with the same authorities would refuse it.
-    #[doc(hidden)]
     pub fn find_certificate_problem(&self) -> Option<ConfigProblem> {
         match OwnCertificates::open(self) {
             Ok(own) => own.ledger?.has_unknown_issuer().then(|| {

@@ -55,10 +55,10 @@ pub(crate) use batches::{
 };
 pub use body::{Body, BodyError};
 pub(crate) use conversation::add_opening;
+pub use cost::bill_of_answer;
 pub(crate) use cost::{
     ModelResolver, Pricing, RequestExtras, is_priced_option, list_container_ids, parse_gigabytes,
 };
-pub use cost::{bill_by_price_list, bill_of_answer};
 pub(crate) use ended_response::EndedResponse;
 pub use estimate::{Estimate, bound_of, estimate, estimator_digest, satisfies_estimator};
 pub use events::{Events, data_of};

@@ -47,7 +47,6 @@ pub fn with_entries(document: &str, path: &[&str], values: &BTreeMap<String, Str
 
 /// Removes entries of the mapping at `path`, which must keep at least one. Returns `None` if the layout of the document is not
 /// supported.
-#[doc(hidden)]
 pub fn without_entries(document: &str, path: &[&str], keys: &BTreeSet<String>) -> Option<String> {
     let root = read_strict(document, Limits::NONE).ok()?;
     let mapping = path.iter().try_fold(&root, |node, key| Some(&node.entry(key)?.node))?;

@@ -9,10 +9,8 @@
 mod amounts;
 mod budgets;
 pub mod edit;
-#[doc(hidden)]
 pub mod effects;
 mod freezes;
-#[doc(hidden)]
 pub mod gains;
 mod key_file;
 mod labels;
@@ -95,7 +93,6 @@ fn has_second_colon(line: &str) -> bool {
 }
 
 /// Whether a plan limits something else than models: it names its own unit, and has no prices.
-#[doc(hidden)]
 pub fn is_for_ordinary_api(plan: &Plan, extension: &PlanExtension) -> bool {
     extension.wording.unit_name.is_some() && plan.prices.is_none()
 }

@@ -17,7 +17,6 @@ use super::{gains, if_there};
 const HISTORY_BYTES_MAX: usize = 4 * PLAN_BYTES_MAX;
 
 /// The warnings about replacing the active plan.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct ReplacementWarnings {
     /// Each continues a sentence that begins with "the plan".

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_node::membership::MembershipError;
 use holdfast_node::peers::transport::Transport;
-use holdfast_node::raft::{MembershipError, RaftStartMode};
+use holdfast_node::raft::RaftStartMode;
 use holdfast_node::testing::cluster::SimNode;
 use holdfast_node::testing::network::address_of;
 use holdfast_node::testing::sim_disk::Loss;

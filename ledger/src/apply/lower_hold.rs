@@ -9,7 +9,6 @@ use crate::ids::{OperationId, ReservationId};
 use crate::unit::{Amounts, Unit};
 
 /// See [`Command::LowerHold`](crate::Command::LowerHold).
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LowerHold {
     /// The reservation.

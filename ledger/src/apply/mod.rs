@@ -245,7 +245,6 @@ table::commands! {
         cost: 3,
     }
     /// Change when a credential expires. Its secret stays, and a removed one stays removed.
-    #[doc(hidden)]
     SetKeyExpiry(SetKeyExpiry) {
         apply: book.apply_set_key_expiry(it),
         needs: needs_version(crate::rules::KEY_EXPIRIES, "a change of a key's expiry"),

@@ -381,7 +381,6 @@ impl Book {
     }
 
     /// The later keys of the active plan.
-    #[doc(hidden)]
     pub fn plan_extension(&self) -> Option<&Arc<crate::plan::PlanExtension>> {
         self.generations.plan().map(|plan| &plan.extension)
     }

@@ -47,7 +47,6 @@ impl Book {
     }
 
     /// The number of a gateway's last report.
-    #[doc(hidden)]
     pub fn last_report_number(&self, gateway: &GatewayName) -> Option<u64> {
         self.traffic.reporters.get(gateway).map(|last| last.sequence)
     }

@@ -64,7 +64,6 @@ impl ReserveOptions {
     }
 
     /// The options of a settlement, in the form that a command carries.
-    #[doc(hidden)]
     #[inline]
     pub fn for_settlement(rate_tokens: Option<u64>) -> Option<Arc<ReserveOptions>> {
         rate_tokens.is_some().then(|| Arc::new(ReserveOptions { rate_tokens, ..ReserveOptions::default() }))

@@ -2,7 +2,6 @@
 //!
 //! The book has only the hash of a secret, never the secret.
 
-#[doc(hidden)]
 pub mod expiring;
 
 use std::fmt;
@@ -96,7 +95,6 @@ impl KeyOptions {
 
 /// See [`Command::SetKeyExpiry`](crate::Command::SetKeyExpiry).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct SetKeyExpiry {
     /// The name of the credential.
     pub id: CredentialId,

@@ -182,13 +182,7 @@ impl Limit {
 
     /// Whether the limit applies to a request with these labels, whose tenant has this tier.
     #[inline]
-    pub fn applies_with(&self, request: &Request, labels: &Labels, tier: Option<&TierId>) -> bool {
-        self.applies_with_named(request, OtherNames::none(), labels, tier)
-    }
-
-    /// As [`Limit::applies_with`], for a model with other names.
-    #[inline]
-    pub fn applies_with_named(
+    pub fn applies_with(
         &self,
         request: &Request,
         other_names: &OtherNames,

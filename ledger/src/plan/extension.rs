@@ -131,7 +131,6 @@ impl Limit {
     }
 
     /// Whether it is a *rate*: a bucket of tokens whose `per` is at most a minute, and that is no limit of an upstream.
-    #[doc(hidden)]
     pub fn is_rate(&self) -> bool {
         self.unit == Unit::Tokens && self.shape.is_fast_bucket() && !self.is_upstream_limit()
     }

@@ -93,7 +93,6 @@ pub fn pattern_matches(pattern: &str, value: &str) -> bool {
 }
 
 /// Whether a pattern ends in a wildcard. `\*` is a `*` of the name itself.
-#[doc(hidden)]
 pub fn is_pattern(key: &str) -> bool {
     key.strip_suffix('*')
         .is_some_and(|stem| stem.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 0)

@@ -240,12 +240,8 @@ impl Run {
             },
             "lines" => self.described(text, |book, command, now_ms| {
                 let Command::Reserve(reserve) = command.plain() else { unreachable!() };
-                let lines = book.quota_of_request_named(
-                    &reserve.request,
-                    command.other_names(),
-                    command.labels(),
-                    now_ms,
-                );
+                let lines =
+                    book.quota_of_request(&reserve.request, command.other_names(), command.labels(), now_ms);
                 lines.iter().map(show::quota).collect()
             }),
             "amounts" => self.book.amounts_after(None, None).map(labels::amount).collect(),

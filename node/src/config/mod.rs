@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub use access::{AccessMode, AccessPolicy};
 pub use address::Address;
-pub use holdfast_config::{ConfigProblem, ConfigProblem as Problem, Layer};
+pub use holdfast_config::{ConfigProblem, Layer};
 
 /// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,15 +73,12 @@ pub struct NodeConfig {
     /// The identity provider whose tokens are credentials.
     pub oidc: holdfast_oidc::Settings,
     /// The newest rules version that this node supports. Tests set an older one to simulate an earlier release.
-    #[doc(hidden)]
     #[serde(skip, default = "newest_rules")]
     pub rules_version: u32,
     /// Most entries on one page of a list. Tests set a smaller one, so that few entries make several pages.
-    #[doc(hidden)]
     #[serde(skip, default = "page_entries")]
     pub page_entries_max: usize,
     /// How far the node's clock seems to be ahead, ms. Not 0 only in tests.
-    #[doc(hidden)]
     #[serde(skip)]
     pub clock_ahead_ms: i64,
 }

@@ -7,7 +7,6 @@ use super::NodeConfig;
 
 impl NodeConfig {
     /// Why a node could not start with the files of `tls`.
-    #[doc(hidden)]
     pub fn find_certificate_problem(&self) -> Option<ConfigProblem> {
         open_certificates(self).err().map(|why| ConfigProblem::new("tls", why))
     }

@@ -25,9 +25,6 @@ use tokio::task::JoinSet;
 
 use crate::limits::{ACCEPT_PAUSE, HTTP_CONNECTIONS_MAX, HTTP_HEADER_TIMEOUT};
 
-#[doc(hidden)]
-pub use crate::moved::http::*;
-
 /// A request that is refused because of its caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {

@@ -9,9 +9,6 @@ use std::time::Duration;
 
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 
-#[doc(hidden)]
-pub use crate::moved::limits::*;
-
 /// Longest cluster id: every peer call and every data directory contain it.
 pub const CLUSTER_ID_BYTES_MAX: usize = 64;
 

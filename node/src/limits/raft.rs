@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-#[doc(hidden)]
-pub use crate::moved::raft_limits::*;
-
 /// Most commands of one log entry. At 1 µs each, applying an entry locks the book for about 1 ms.
 pub const ENTRY_COMMANDS_MAX: usize = 1024;
 

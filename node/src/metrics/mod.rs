@@ -284,7 +284,6 @@ impl Metrics {
     }
 
     /// Counts a reserve that a provider's quota has admitted.
-    #[doc(hidden)]
     pub fn count_quota_admission(&self) {
         self.quota_admissions.get_or_create(&[("level", UPSTREAM_LEVEL)]).inc();
     }

@@ -307,12 +307,10 @@ const CALLER_DECIDES: Duration = Duration::MAX;
 
 #[tonic::async_trait]
 impl Raft for Service {
-    type StreamAppendStream = BoxStream<'static, Result<v1::AppendEntriesResponse, Status>>;
-
     async fn stream_append(
         &self,
         request: Request<Streaming<v1::AppendEntriesRequest>>,
-    ) -> Result<Response<Self::StreamAppendStream>, Status> {
+    ) -> Result<Response<BoxStream<'static, Result<v1::AppendEntriesResponse, Status>>>, Status> {
         let sender = sender(&request);
         // A broken connection or a foreign message ends the requests. Raft answers those that it already has.
         let requests = request.into_inner().scan((), move |(), item| {

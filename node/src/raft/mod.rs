@@ -44,6 +44,3 @@ pub use status::{MemberStatus, NodeStatus, Role};
 pub use storage::sync::SyncDrive;
 pub use types::{Member, NodeId};
 pub use watch::LeaderView;
-
-#[doc(hidden)]
-pub use crate::moved::raft::*;

@@ -43,15 +43,12 @@ pub struct RaftSettings {
     pub entries_under_way_max: usize,
     /// The newest rules version that this member supports. Tests set an older one to simulate a member of an earlier
     /// release.
-    #[doc(hidden)]
     pub rules_version: u32,
     /// Lets a restarted leader ask for votes at once. Unsafe: it does not wait to hear whether its disk is an older copy. Only the
     /// test that shows this problem sets it.
-    #[doc(hidden)]
     pub unsafe_leader_restore: bool,
     /// Answers linearizable reads by the leader's lease. Unsafe: followers give up the lease of a leader that has gone, and may elect
     /// another leader before the lease ends. Only the test that shows this problem sets it.
-    #[doc(hidden)]
     pub unsafe_lease_reads: bool,
 }
 
@@ -93,7 +90,6 @@ impl RaftSettings {
     }
 
     /// These settings with the heartbeat and the election timeouts of production.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_default_timers(self) -> Self {
         let RaftSettings { heartbeat, election_min, election_max, .. } = RaftSettings::default();

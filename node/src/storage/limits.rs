@@ -1,8 +1,5 @@
 //! The limits of storage, each with its reason.
 
-#[doc(hidden)]
-pub use crate::moved::storage_limits::*;
-
 /// A log segment ends with the frame that reaches this size. Small enough that purging soon frees disk space, and large
 /// enough that the two extra syncs for each new segment do not matter.
 pub const LOG_SEGMENT_BYTES: u64 = 64 << 20;
@@ -107,9 +104,6 @@ const _: () = assert!(HISTORY_RETAINED_RECORDS_MAX < 1 << 31);
 
 /// Largest block of the usage record, with or without compression. Blocks that the node writes are much smaller.
 pub const USAGE_BLOCK_BYTES_MAX: usize = 2 << 20;
-
-/// Not used: the usage record's index has no cache. It remains for programs that name it.
-pub const USAGE_INDEX_CACHE_BYTES: u64 = 16 << 20;
 
 /// Largest value of that index without compression.
 pub const USAGE_INDEX_VALUE_BYTES_MAX: usize = 1 << 30;

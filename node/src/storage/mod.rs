@@ -30,7 +30,6 @@ mod uptime;
 pub mod usage;
 mod watched;
 
-#[doc(hidden)]
 pub use directory::is_system_entry;
 pub use disk::{Disk, DiskFile, DiskSpace};
 pub use identity::{DiskId, Identity, IdentityError};
@@ -42,6 +41,3 @@ pub use secret_file::{read_secret, write_secret};
 pub use synced_by::{SyncFile, SyncedBy};
 pub use uptime::uptime;
 pub(crate) use watched::{DiskWatch, Hang};
-
-#[doc(hidden)]
-pub use crate::moved::storage::*;

@@ -11,7 +11,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 
 use holdfast_ledger::Book;
-use holdfast_proto::usage::{RowContext, put_row_by_rules, put_tier};
+use holdfast_proto::usage::{RowContext, put_row, put_tier};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -157,7 +157,7 @@ impl UsageRecord {
             }
             waiting.open.push(at_ms, |out| {
                 put_tier(out, row, book);
-                put_row_by_rules(out, row, rows.reversal(row), book.rules_version(), &context)
+                put_row(out, row, rows.reversal(row), book.rules_version(), &context)
             });
         }
         waiting.last = book.last_row();

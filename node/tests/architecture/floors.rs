@@ -18,7 +18,6 @@ const FLOORS: Floors = Floors {
         &["backup", "webhooks", "testing"],
         &["api"],
         &["serve"],
-        &["moved"],
         &["lib"],
     ],
     for_tests: &["testing"],
@@ -38,7 +37,6 @@ fn an_import_that_does_not_point_down_is_found() {
         ("api/mod.rs", "type Node = crate::serve::raft_thread::TokioNode;", "serve"),
         ("storage/log/mod.rs", "use crate::testing::SimDisk;", "testing"),
         ("storage/mod.rs", "#[cfg(test)]\nmod tests {\nuse crate::{testing, raft};", "raft"),
-        ("raft/mod.rs", "use crate::moved::raft::NodeHandle;", "moved"),
     ] {
         assert_eq!(FLOORS.check_imports(path, text), [format!("{path} imports {wanted}")]);
     }

@@ -79,8 +79,7 @@ impl Floors {
     pub fn check_imports(&self, path: &str, text: &str) -> Vec<String> {
         let modules: Vec<&str> = path.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
         let Some(floor) = self.floor_of(modules[0]) else { return vec![format!("{path} is on no floor")] };
-        // The only import that may point up: it keeps the names of earlier releases public.
-        let (code, tests) = code_and_tests(&text.replace("#[doc(hidden)]\npub use crate::moved::", ""));
+        let (code, tests) = code_and_tests(text);
         let is_test = path.ends_with("/tests.rs") || path.ends_with("/suite.rs");
         let mut wrong = Vec::new();
         for (code, depth, is_test) in [(&code, modules.len(), is_test), (&tests, modules.len() + 1, true)] {

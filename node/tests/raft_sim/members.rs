@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use holdfast_ledger::{Answer, ReservationId};
-use holdfast_node::raft::{MemberChange, MembershipError, NewMember, RaftStartMode};
+use holdfast_node::membership::{MemberChange, MembershipError, NewMember};
+use holdfast_node::raft::RaftStartMode;
 use holdfast_node::testing::SimDisk;
 use holdfast_node::testing::cluster::{BEGIN_MS, SimNode};
 use holdfast_node::testing::sim_disk::Loss;

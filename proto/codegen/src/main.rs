@@ -4,7 +4,6 @@
 //! checks that they match the definitions.
 
 mod methods;
-mod promises;
 
 use std::error::Error;
 use std::fs;
@@ -71,7 +70,7 @@ fn generate_holdfast(out: &Path) -> Result<(), Box<dyn Error>> {
     fs::write(out.join("descriptors.bin"), bare.encode_to_vec())?;
     // `Bytes` fields share the buffer of the received message instead of copying it.
     // Messages with a secret get no derived `Debug`: see people.rs, convert/shards.rs and convert/webhooks.rs in proto/src/.
-    promises::derive_eq_and_hash(tonic_prost_build::configure(), &bare)
+    tonic_prost_build::configure()
         .generate_default_stubs(true)
         .bytes(".")
         .skip_debug(
@@ -87,11 +86,13 @@ fn generate_holdfast(out: &Path) -> Result<(), Box<dyn Error>> {
             .map(|name| format!("holdfast.v1.{name}")),
         )
         .type_attribute("holdfast.v1.Label", "#[derive(PartialOrd, Ord)]")
+        // prost leaves these out for a message with a list of messages.
+        .type_attribute("holdfast.v1.LimitSubject", "#[derive(Eq, Hash)]")
+        .type_attribute("holdfast.v1.QuotaLine", "#[derive(Eq)]")
         .out_dir(out)
         .compile_fds(descriptors)?;
     let code = out.join("holdfast.v1.rs");
-    let generated = promises::restore_stream_types(fs::read_to_string(&code)?)?;
-    fs::write(&code, promises::remove_repeated_derives(&generated) + &methods::generate_module(&bare))?;
+    fs::write(&code, fs::read_to_string(&code)? + &methods::generate_module(&bare))?;
     Ok(())
 }
 

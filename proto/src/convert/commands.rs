@@ -141,7 +141,7 @@ impl From<&ReserveOptions> for v1::ReserveOptions {
     }
 }
 
-#[doc(hidden)]
+/// Encodes the attempt that follows a reserve.
 pub fn encode_attempt(attempt: &UpstreamAttempt) -> v1::UpstreamAttempt {
     v1::UpstreamAttempt {
         upstream: attempt.upstream.to_string(),
@@ -152,7 +152,7 @@ pub fn encode_attempt(attempt: &UpstreamAttempt) -> v1::UpstreamAttempt {
     }
 }
 
-#[doc(hidden)]
+/// Decodes the attempt that follows a reserve.
 pub fn decode_attempt(wire: &v1::UpstreamAttempt) -> Result<Box<UpstreamAttempt>, FieldError> {
     Ok(Box::new(UpstreamAttempt {
         upstream: name("options.next_attempt.upstream", &wire.upstream)?,

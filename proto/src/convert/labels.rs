@@ -109,7 +109,6 @@ pub fn subject_flags(subject: &v1::LimitSubject) -> String {
 }
 
 /// As [`subject_flags`], for a tenant alone.
-#[doc(hidden)]
 pub fn tenant_flag(tenant: &str) -> String {
     subject_flags(&v1::LimitSubject { tenant: Some(tenant.to_owned()), ..Default::default() })
 }

@@ -3,7 +3,7 @@
 use holdfast_ledger::command::{PublishPlan, RollBack, SetTenant};
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::loss::{LimitLoss, LossyChange};
-use holdfast_ledger::plan::{ParsedPlan, Plan, PlanError};
+use holdfast_ledger::plan::{ParsedPlan, PlanError};
 
 use crate::field::{FieldError, name, nonzero};
 use crate::table::{convert, encode};
@@ -39,7 +39,7 @@ pub fn decode_publish_request(
     parse: &mut PlanParser<'_>,
 ) -> Result<PublishPlan, Vec<FieldError>> {
     let actor = name("actor", &wire.actor).map_err(|error| vec![error])?;
-    let parsed = decode_document_with("document", &wire.document, parse)?;
+    let parsed = decode_document("document", &wire.document, parse)?;
     Ok(parsed.into_command(wire.expected_generation, wire.force, actor))
 }
 
@@ -67,13 +67,8 @@ impl From<&LimitLoss> for v1::LimitLoss {
     }
 }
 
-/// The plan in a document, or one error for each problem.
-pub fn decode_document(field: &str, document: &str) -> Result<Plan, Vec<FieldError>> {
-    decode_document_with(field, document, Plan::parse)
-}
-
-/// As [`decode_document`], with another parser.
-pub fn decode_document_with<T>(
+/// What `parse` reads from the document of a plan, or one error for each problem.
+pub fn decode_document<T>(
     field: &str,
     document: &str,
     parse: impl FnOnce(&str) -> Result<T, Vec<PlanError>>,

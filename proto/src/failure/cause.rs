@@ -32,14 +32,12 @@ impl FailureCause {
 
 impl Failure {
     /// Adds the cause as a fact.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_cause(self, cause: FailureCause) -> Self {
         self.with_metadata(KEY, cause.as_str())
     }
 
     /// The cause, if it is one of [`FailureCause`].
-    #[doc(hidden)]
     pub fn cause(&self) -> Option<FailureCause> {
         match self.facts.metadata.get(KEY) {
             Some(name) => FailureCause::ALL.into_iter().find(|cause| cause.as_str() == name),

@@ -17,7 +17,6 @@ const PROGRAM_MISTAKE: &str = "program_mistake";
 
 impl Failure {
     /// A limit's refusal in a customer's words, with the plan's unit and advice. `None` for other failures.
-    #[doc(hidden)]
     pub fn describe_for_customer(&self) -> Option<String> {
         let Rejection { level, unit, reason, retry_after_ms, .. } = self.facts.rejection.as_ref()?;
         let unit_name = self.unit_name().unwrap_or(unit.as_str());
@@ -44,7 +43,6 @@ impl Failure {
     }
 
     /// Whether a reserve is invalid for a value that the service's caller may have chosen. Any other invalid one is the service's mistake.
-    #[doc(hidden)]
     pub fn has_wrong_input(&self) -> bool {
         self.reason == ErrorReason::Invalid
             && !self.facts.metadata.contains_key(PROGRAM_MISTAKE)

@@ -51,7 +51,6 @@ impl Failure {
     }
 
     /// Set if the request has a place in a line, and should be sent again.
-    #[doc(hidden)]
     pub fn waiting(&self) -> Option<Waiting> {
         Some(Waiting {
             left_ms: self.facts.metadata.get(WAITING)?.parse().ok()?,
@@ -61,7 +60,6 @@ impl Failure {
     }
 
     /// Whether a quota of the reserve's next attempt has stopped it, and no limit of its tenant.
-    #[doc(hidden)]
     pub fn is_by_quota(&self) -> bool {
         self.facts.metadata.contains_key(NEXT_ATTEMPT)
     }

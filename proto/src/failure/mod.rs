@@ -19,7 +19,6 @@ use crate::limits::MESSAGE_TEXT_BYTES_MAX;
 use crate::reasons::ErrorReason;
 use crate::v1;
 
-#[doc(hidden)]
 pub use cause::FailureCause;
 pub(crate) use refusal::describe_spent_limit;
 

@@ -19,7 +19,6 @@ pub(super) const ADVICE: &str = "advice";
 
 impl Failure {
     /// Uses the plan's words in the message, and keeps them among the facts of a rejection.
-    #[doc(hidden)]
     pub fn apply_wording(&mut self, wording: &Wording) {
         if self.facts.rejection.is_some() {
             for (key, text) in [(UNIT_NAME, &wording.unit_name), (ADVICE, &wording.refusal_advice)] {
@@ -57,7 +56,6 @@ impl Failure {
 
 impl v1::QuotaLine {
     /// Sets `unit_name`.
-    #[doc(hidden)]
     pub fn apply_wording(&mut self, wording: &Wording) {
         if self.unit() == v1::Unit::Tokens {
             self.unit_name.clone_from(&wording.unit_name);
@@ -65,7 +63,6 @@ impl v1::QuotaLine {
     }
 
     /// The name of a header such as `x-ratelimit-limit-tokens`, if the plan has another name for this row's unit.
-    #[doc(hidden)]
     pub fn rename_header<Name: std::str::FromStr>(&self, usual: &str) -> Option<Name> {
         usual.replace(Unit::Tokens.as_str(), self.unit_name.as_ref()?).parse().ok()
     }
@@ -73,7 +70,6 @@ impl v1::QuotaLine {
 
 impl Reply {
     /// Uses the plan's words in the refusal and the quota rows.
-    #[doc(hidden)]
     pub fn apply_wording(&mut self, wording: &Wording) {
         if let Ok(Decision { answer: Answer::Refused(refusal), revision, .. }) = &self.outcome {
             self.outcome = Err(Failure::from(refusal).at_revision(*revision));

@@ -128,16 +128,6 @@ pub enum FastDone {
     Tombstone,
 }
 
-impl From<Decided> for FastAnswer {
-    fn from(Decided { revision, digest, done, quota }: Decided) -> Self {
-        let done = match done {
-            Done::Receipt(receipt) => FastDone::Receipt(receipt),
-            Done::Tombstone(_) => FastDone::Tombstone,
-        };
-        FastAnswer { revision, digest, done, quota }
-    }
-}
-
 impl FastAnswer {
     /// The answer to a command about the reservation `id`. `None` if it has no whole receipt.
     pub fn into_decided(self, id: ReservationId) -> Option<Decided> {

@@ -24,7 +24,6 @@ use crate::raw_fields::{
 };
 use crate::usage::read_details;
 use crate::v1;
-use crate::v1::batch_command::Command as Wire;
 
 /// What a command says besides its content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -84,21 +83,6 @@ pub enum CommandRef<'a> {
     Renew(&'a Renew),
     /// See [`Command::ReportUnknown`].
     ReportUnknown(&'a ReportUnknown),
-}
-
-impl From<CommandRef<'_>> for Wire {
-    /// The command as part of a `BatchRequest`.
-    fn from(command: CommandRef<'_>) -> Self {
-        match command {
-            CommandRef::Reserve(command) => Wire::Reserve(command.into()),
-            CommandRef::Start(command) => Wire::Start(command.into()),
-            CommandRef::Settle(command) => Wire::Settle(command.into()),
-            CommandRef::Release(command) => Wire::Release(command.into()),
-            CommandRef::Correct(command) => Wire::Correct(command.into()),
-            CommandRef::Renew(command) => Wire::Renew(command.into()),
-            CommandRef::ReportUnknown(command) => Wire::ReportUnknown(command.into()),
-        }
-    }
 }
 
 /// The numbers of `FastKind`.

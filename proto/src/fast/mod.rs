@@ -10,9 +10,6 @@ pub use answer::{
     Decision, Detail, FastAnswer, FastDone, Heard, Reply, decided_for, read_answer, write_answers,
 };
 pub use codec::BytesCodec;
-/// The name in earlier releases.
-#[doc(hidden)]
-pub use command::DecodedCommand as Asked;
 pub use command::{CommandRef, DecodedCommand, Head, Want, put_command, read_command};
 pub use receipt::Changes;
 pub(crate) use receipt::put_receipt;

@@ -160,7 +160,6 @@ blank! {
 
 /// Removes `null` from the schemas of optional members. Schemars allows it for every `Option`, but these members are
 /// left out when they are `None`.
-#[doc(hidden)]
 pub fn absent_is_not_null(schema: &mut Schema) {
     let required = schema.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
     let members = schema.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten();
@@ -177,7 +176,6 @@ pub fn absent_is_not_null(schema: &mut Schema) {
 }
 
 /// Declares `NAME_str` for each member that may be a number over 2^53.
-#[doc(hidden)]
 pub fn declare_twins(schema: &mut Schema) {
     let Some(members) = schema.get_mut("properties").and_then(Value::as_object_mut) else { return };
     let large = members.iter().filter(|(_, member)| member["format"] == "uint64");

@@ -240,7 +240,6 @@ impl UsageRow {
     }
 
     /// How long the request has run, also under its earlier reservations.
-    #[doc(hidden)]
     pub fn ran_ms(&self) -> Option<u64> {
         let own_ms = self.duration_ms().filter(|_| !self.is_lost())?;
         let attempts = self.details.as_ref().map_or(&[][..], |details| &details.attempts);
@@ -259,18 +258,16 @@ impl UsageRow {
     }
 
     /// How long the request has waited before it ran.
-    #[doc(hidden)]
     pub fn waited_ms(&self) -> u64 {
         self.details.as_ref().map_or(0, |details| details.waited_ms)
     }
 
-    #[doc(hidden)]
+    /// Whether its details have this mark, such as `passed_on`.
     pub fn has_mark(&self, mark: &str) -> bool {
         self.details.as_ref().is_some_and(|details| details.marks.iter().any(|known| known == mark))
     }
 
     /// Whether this is the first booking of a request.
-    #[doc(hidden)]
     pub fn is_request(&self) -> bool {
         use UsageKind::{Estimate, OpenRun, Report, Resolution, Settlement, ShardRun};
         let is_booking =
@@ -280,12 +277,11 @@ impl UsageRow {
     }
 
     /// Whether it also is a request whose caller got an error, that broke off, or that was lost.
-    #[doc(hidden)]
     pub fn is_failed_request(&self) -> bool {
         self.is_request() && (self.has_error_status() || self.has_mark("failed") || self.is_lost())
     }
 
-    #[doc(hidden)]
+    /// Whether the caller got an HTTP status of 400 or more.
     pub fn has_error_status(&self) -> bool {
         self.details.as_ref().is_some_and(|details| details.status >= 400)
     }

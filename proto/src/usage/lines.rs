@@ -68,14 +68,9 @@ impl Members for LineSums {
     }
 }
 
-/// The titles and the rows: the values of `by`, the currency, the cost and all sums.
-pub fn lines_csv(by: &[String], rows: &[UsageLine]) -> Vec<u8> {
-    lines_csv_in_unit(by, rows, None)
-}
-
-/// As [`lines_csv`]. With a plan's `unit_name`, that is the title of `tokens`, and the classes of tokens appear only if a row has some.
-#[doc(hidden)]
-pub fn lines_csv_in_unit(by: &[String], rows: &[UsageLine], unit_name: Option<&str>) -> Vec<u8> {
+/// The titles and the rows: the values of `by`, the currency, the cost and all sums. With a plan's `unit_name`, that is the title of
+/// `tokens`, and the classes of tokens appear only if a row has some.
+pub fn lines_csv(by: &[String], rows: &[UsageLine], unit_name: Option<&str>) -> Vec<u8> {
     let (totals, classes) = SUMS.split_at(FIRST_CLASS);
     let has_classes = || rows.iter().any(|row| classes.iter().any(|class| line_sum(row, class) != 0));
     let shown = if unit_name.is_none() || has_classes() { &SUMS[..] } else { totals };
@@ -115,7 +110,7 @@ mod tests {
             (&document["cost"], &document["tokens_str"]),
             (&json!("-0.001500"), &json!("36893488147419103232"))
         );
-        let csv = String::from_utf8_lossy(&lines_csv(&by, &[row])).into_owned();
+        let csv = String::from_utf8_lossy(&lines_csv(&by, &[row], None)).into_owned();
         assert!(
             csv.starts_with("\"tenant\",currency,cost,") && csv.contains("\r\n\"'-1\",\"EUR\",-0.001500,"),
             "{csv}"

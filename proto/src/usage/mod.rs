@@ -14,8 +14,6 @@ mod row;
 mod runs;
 mod sums;
 
-#[doc(hidden)]
-pub use crate::json::{line_json, request_document};
 pub use arithmetic::*;
 pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, adjusted, kind_name, kind_of_row};
 pub use coverage::Coverage;
@@ -24,11 +22,9 @@ pub(crate) use details::{decode_details, optional_details};
 pub use filter::{Selector, is, parse_filter};
 pub use holdfast_ledger::Details;
 pub use json::{UsageRow, put_row_json, row_json};
-pub use lines::{LineSums, SumLine, line_sum, lines_csv, lines_csv_in_unit};
+pub use lines::{LineSums, SumLine, line_sum, lines_csv};
 pub use reversal::{REVERSAL, is_reversal, reversal_of};
-pub use row::{
-    RowContext, history_event, put_any_row, put_row, put_row_by_rules, put_tier, read_row, read_statement,
-};
+pub use row::{RowContext, history_event, put_row, put_tier, read_row, read_statement};
 pub use runs::{FULL_CEILING, NO_PRICE, OUTAGE};
 pub use sums::{RowSummary, SUMS, Sums};
 

@@ -71,9 +71,6 @@ pub(super) mod field {
     pub const TIER: u32 = 33;
 }
 
-/// Stands for every rules version before `REFUND_EFFECTS`. They all have the same format of rows.
-const OLDEST_RULES: u32 = 0;
-
 /// What the rows of one entry have in common.
 #[derive(Clone, Copy, Debug)]
 pub struct RowContext<'a> {
@@ -101,21 +98,8 @@ fn put_amounts_if_any(out: &mut Vec<u8>, field: u32, amounts: &Amounts) {
     }
 }
 
-/// Appends a row that is no reversal, in the oldest format. It is `put_any_row` without a `reversal`.
-pub fn put_row(out: &mut Vec<u8>, row: &Row, context: &RowContext<'_>) {
-    put_any_row(out, row, None, context);
-}
-
-/// Appends a row that may be a reversal, in the oldest format. It is `put_row_by_rules` for versions before `REFUND_EFFECTS`.
-#[doc(hidden)]
-pub fn put_any_row(out: &mut Vec<u8>, row: &Row, reversal: Option<&Reverse>, context: &RowContext<'_>) {
-    put_row_by_rules(out, row, reversal, OLDEST_RULES, context);
-}
-
-/// Appends a row in the format of `rules_version`. `reversal` is the row's refund command, from `Rows::reversal`. It is
-/// meant for nodes. `put_row` and `put_any_row` are short forms of it.
-#[doc(hidden)]
-pub fn put_row_by_rules(
+/// Appends a row in the format of `rules_version`. `reversal` is the row's refund command, from `Rows::reversal`.
+pub fn put_row(
     out: &mut Vec<u8>,
     row: &Row,
     reversal: Option<&Reverse>,
@@ -158,8 +142,7 @@ pub fn put_row_by_rules(
     }
 }
 
-/// Appends the tier of the row's tenant. Call it before [`put_row_by_rules`], with the book that has just made the row.
-#[doc(hidden)]
+/// Appends the tier of the row's tenant. Call it before [`put_row`], with the book that has just made the row.
 pub fn put_tier(out: &mut Vec<u8>, row: &Row, book: &Book) {
     let tenant = match &row.content {
         _ if book.rules_version() < TIERS_IN_ROWS => None,

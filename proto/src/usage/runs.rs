@@ -21,11 +21,9 @@ use crate::v1;
 pub const NO_PRICE: &str = "no price";
 
 /// The reason of refusals by a full ceiling. Their `limit` is its name.
-#[doc(hidden)]
 pub const FULL_CEILING: &str = "full ceiling";
 
 /// The reason of refusals while the ledger did not answer, and also their `limit`.
-#[doc(hidden)]
 pub const OUTAGE: &str = "outage";
 
 pub(super) fn name_reason(limit: Option<&LimitId>, reason: Option<Reason>) -> &'static str {

@@ -131,8 +131,10 @@ impl Sum {
             usage::put_row(&mut bytes, row, &context);
             #[cfg(all(before_0_5_0, not(before_0_4_0)))]
             usage::put_any_row(&mut bytes, row, rows.reversal(row), &context);
-            #[cfg(not(before_0_5_0))]
+            #[cfg(all(before_0_10_0, not(before_0_5_0)))]
             usage::put_row_by_rules(&mut bytes, row, rows.reversal(row), book.rules_version(), &context);
+            #[cfg(not(before_0_10_0))]
+            usage::put_row(&mut bytes, row, rows.reversal(row), book.rules_version(), &context);
             self.add(&bytes);
         }
     }

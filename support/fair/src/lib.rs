@@ -129,7 +129,6 @@ impl FairQueue {
 
     /// As [`FairQueue::arrive_as`]. Of one user's requests with the same priority, the lowest `rank` starts first. It has no
     /// effect on other users.
-    #[doc(hidden)]
     pub fn arrive_ranked(
         &mut self,
         turn: Turn,
@@ -162,13 +161,11 @@ impl FairQueue {
     }
 
     /// If a slot is free and no request waits, does the same as [`FairQueue::arrive`] and [`FairQueue::start_next`], with less work.
-    #[doc(hidden)]
     pub fn start_at_once(&mut self, turn: &Turn) -> Option<Ticket> {
         self.keep_slot().then(|| self.start_in_kept(turn))
     }
 
     /// Keeps a free slot, if no request waits. Charges nobody, so a request that is then refused has no effect on the order.
-    #[doc(hidden)]
     pub fn keep_slot(&mut self) -> bool {
         let is_free = self.waiting.is_empty() && self.running.len() + self.kept < self.slots;
         self.kept += usize::from(is_free);
@@ -176,13 +173,11 @@ impl FairQueue {
     }
 
     /// Frees a slot that was kept.
-    #[doc(hidden)]
     pub fn free_kept(&mut self) {
         self.kept -= 1;
     }
 
     /// Starts a request in a slot that was kept for it. All requests that wait have come later.
-    #[doc(hidden)]
     pub fn start_in_kept(&mut self, turn: &Turn) -> Ticket {
         self.free_kept();
         let ticket = Ticket(self.tickets);
@@ -250,7 +245,6 @@ impl FairQueue {
     }
 
     /// Corrects a tenant's charge for a request that has left the queue. `difference`: its real cost minus the charged one.
-    #[doc(hidden)]
     pub fn correct_charge(&mut self, id: &TenantId, weight: u32, difference: i128) {
         let cost = u64::try_from(difference.unsigned_abs()).unwrap_or(u64::MAX);
         let share = compute_share(cost, weight.clamp(1, WEIGHT_MAX));

@@ -269,7 +269,6 @@ pub(crate) fn is_safe_address(address: &str) -> bool {
 }
 
 /// Whether a text is empty, or a plain path below which a proxy may serve the gateway, such as `/llm`.
-#[doc(hidden)]
 pub fn is_prefix(path: &str) -> bool {
     let is_plain = |segment: &str| {
         segment.starts_with(|first| first != '.')

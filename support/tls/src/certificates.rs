@@ -165,7 +165,6 @@ impl Certificates {
     }
 
     /// Whether this program has a certificate that none of its authorities has signed.
-    #[doc(hidden)]
     pub fn has_unknown_issuer(&self) -> bool {
         let current = self.current();
         let algorithms = provider().signature_verification_algorithms;

@@ -98,9 +98,6 @@ pub struct Args {
     /// Maximum number of commands per message of a stream
     #[arg(long, default_value_t = 1_024, value_parser = clap::value_parser!(u16).range(1..=1_024))]
     batch: u16,
-    /// Use the stream of the first release, to compare both
-    #[arg(long, hide = true, conflicts_with_all = ["http", "json_api"])]
-    old_stream: bool,
     /// Milliseconds of load before the measurement
     #[arg(long, value_name = "MS", default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(..=3_600_000))]
     warm_up_ms: u64,
@@ -155,7 +152,6 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         gateways,
         shards: args.shards,
         batch: args.batch.into(),
-        old_stream: args.old_stream,
         warm_up: Duration::from_millis(args.warm_up_ms),
         seconds: args.seconds,
         user: args.three_levels.then(user).transpose()?,

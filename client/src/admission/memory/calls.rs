@@ -143,7 +143,7 @@ impl ClockedBook {
         }
         let rows = match (command.plain(), &answer) {
             _ if !head.want.quota => Vec::new(),
-            (Command::Reserve(reserve), _) => self.book.quota_of_request_named(
+            (Command::Reserve(reserve), _) => self.book.quota_of_request(
                 &reserve.request,
                 command.other_names(),
                 command.labels(),

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use holdfast_proto::fast::BytesCodec;
+use holdfast_proto::fast::{BytesCodec, COMMANDS_PATH};
 use holdfast_proto::limits::MESSAGE_BYTES_MAX;
 use holdfast_proto::upgrades::{GATEWAY_METADATA, GATEWAY_PORT_METADATA, RULES_METADATA};
 use holdfast_proto::v1::members_client::MembersClient;
@@ -26,11 +26,11 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 use crate::core::Finding;
 use crate::limits::{HEADER_BYTES_MAX, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT};
-use crate::transport::link::{OpenError, Stream, Wire, status_text};
+use crate::transport::link::{OpenError, Stream, status_text};
 pub(crate) use in_process::InProcessMember;
 use refusals::{Refusals, TlsRefusals};
 
@@ -52,8 +52,6 @@ pub(crate) struct ConnectionSettings {
     pub(crate) rules_version: u32,
     /// Most commands in one message of the batched stream.
     pub(crate) batch_max: usize,
-    /// Whether to use `Ledger.Batch` also with members that offer `FastLedger`.
-    pub(crate) only_batch: bool,
     /// How often the client asks who the members are.
     pub(crate) members_interval: Duration,
     /// If set, the client talks only to this member, and opens no socket.
@@ -326,14 +324,7 @@ impl Dialer {
                     }
                 }
             }
-            let first = if self.connecting.only_batch { Wire::Batch } else { Wire::Fast };
-            let mut opened = self.open(first, channel.clone(), messages).await;
-            let is_unimplemented = |status: &Status| status.code() == Code::Unimplemented;
-            if first == Wire::Fast && opened.as_ref().is_err_and(is_unimplemented) {
-                // The member runs an earlier release.
-                opened = self.open(Wire::Batch, channel, messages).await;
-            }
-            let status = match opened {
+            let status = match self.open(channel, messages).await {
                 Ok(stream) => return Ok(stream),
                 Err(status) => status,
             };
@@ -352,16 +343,16 @@ impl Dialer {
         tokio::time::timeout(self.connecting.timeout, opening).await.unwrap_or_else(|_| Err(on_timeout()))
     }
 
-    async fn open(&self, wire: Wire, channel: Channel, messages: usize) -> Result<Stream, Status> {
+    async fn open(&self, channel: Channel, messages: usize) -> Result<Stream, Status> {
         let mut grpc = Grpc::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let (out, commands) = mpsc::channel(messages);
         let request = self.connecting.request(ReceiverStream::new(commands));
-        let path = PathAndQuery::from_static(wire.path());
+        let path = PathAndQuery::from_static(COMMANDS_PATH);
         let answers = grpc.streaming(request, path, BytesCodec).await?.into_inner();
-        Ok(Stream { wire, out, answers })
+        Ok(Stream { out, answers })
     }
 
     /// Asks for the list of members again, if there is a connection.

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_proto::fast::{FastAnswer, Head, Want};
+use holdfast_proto::fast::{FastAnswer, Head, Want, put_command};
 use holdfast_proto::ledger::Details;
 use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::capacity::ReserveOptions;
@@ -36,8 +36,7 @@ use in_flight::InFlightCommands;
 use silence::Silence;
 pub(crate) use silence::next_check_time;
 use window::Window;
-use wire::NextMessage;
-pub(crate) use wire::{Wire, describe_unreadable_answer};
+pub(crate) use wire::describe_unreadable_answer;
 
 /// One attempt at a command.
 #[derive(Debug)]
@@ -113,7 +112,6 @@ pub(crate) struct Link {
 
 /// An open stream.
 pub(crate) struct Stream {
-    pub(crate) wire: Wire,
     pub(crate) out: mpsc::Sender<Bytes>,
     pub(crate) answers: Streaming<Bytes>,
 }
@@ -182,7 +180,7 @@ impl Link {
     }
 
     /// Sends and receives until the stream ends. Returns the reason.
-    async fn serve(&mut self, Stream { wire, out, mut answers }: Stream) -> String {
+    async fn serve(&mut self, Stream { out, mut answers }: Stream) -> String {
         let mut gather_until = Instant::now();
         loop {
             if !self.queue_is_open && self.waiting.is_empty() && !self.in_flight.is_awaited() {
@@ -203,7 +201,7 @@ impl Link {
                 biased;
                 message = answers.message() => match message {
                     Ok(Some(message)) => {
-                        if let Err(error) = self.on_message(wire, message) {
+                        if let Err(error) = self.on_message(&message) {
                             return format!("a message of the member cannot be read: {error}");
                         }
                     }
@@ -218,7 +216,7 @@ impl Link {
                 }
                 permit = send_permit, if may_send => match permit {
                     Ok(permit) => {
-                        if let Some(message) = self.next_message(wire) {
+                        if let Some(message) = self.next_message() {
                             permit.send(message);
                             gather_until = Instant::now() + MESSAGE_GATHER;
                         }
@@ -260,11 +258,11 @@ impl Link {
     }
 
     /// The next message, with as many waiting commands as fit. `None` if all of them have timed out.
-    fn next_message(&mut self, wire: Wire) -> Option<Bytes> {
+    fn next_message(&mut self) -> Option<Bytes> {
         let fitting = self.count_fitting_commands();
         let count = self.window.next_batch_size(fitting);
         let now = Instant::now();
-        let mut message = NextMessage::new(wire, count);
+        let mut message = Vec::with_capacity(count * 96);
         for Submission { command, want, start, by, labels, details, options, time, reply } in
             self.waiting.drain(..count)
         {
@@ -289,11 +287,13 @@ impl Link {
                 details,
                 options,
             };
-            message.push(&head, command);
+            put_command(&mut message, &head, command);
         }
-        let message = message.finish()?;
+        if message.is_empty() {
+            return None;
+        }
         self.window.on_sent();
-        Some(message)
+        Some(message.into())
     }
 
     /// How many of the waiting commands fit into one Raft log entry. A reserve with a start counts as two, since the member puts
@@ -311,10 +311,10 @@ impl Link {
     }
 
     /// Gives the answers of a message to their callers.
-    fn on_message(&mut self, wire: Wire, message: Bytes) -> Result<(), FieldError> {
+    fn on_message(&mut self, message: &Bytes) -> Result<(), FieldError> {
         self.window.on_answer();
         let mut outcomes = Vec::new();
-        let read = wire.read(message, |correlation, outcome| outcomes.push((correlation, outcome)));
+        let read = wire::read_answers(message, |correlation, outcome| outcomes.push((correlation, outcome)));
         let has_decision = outcomes.iter().any(|(_, outcome)| is_decision(outcome));
         for (correlation, _) in &outcomes {
             self.in_flight.prefetch(*correlation);

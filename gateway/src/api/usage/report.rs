@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use holdfast_client::usage::{is, line_sum, lines_csv_in_unit};
+use holdfast_client::usage::{is, line_sum, lines_csv};
 use holdfast_client::v1;
 use holdfast_proto::json::Instant;
 use holdfast_proto::usage::{Coverage, SumLine};
@@ -71,7 +71,7 @@ impl Reader {
             let unit_name =
                 policy.as_ref().and_then(|policy| policy.extension().wording.unit_name.as_deref());
             return Ok(Table::Csv(
-                lines_csv_in_unit(&request.by, &report.lines, unit_name),
+                lines_csv(&request.by, &report.lines, unit_name),
                 coverage_header(report.coverage.as_ref()),
             ));
         }

@@ -12,8 +12,8 @@ pub(crate) use charges::Charges;
 pub(super) use charges::Iterations;
 pub(super) use extras::default_picture_model;
 pub(crate) use extras::{RequestExtras, list_container_ids, parse_gigabytes};
+pub use pricing::bill_of_answer;
 pub(crate) use pricing::{ModelResolver, Pricing, is_priced_option};
-pub use pricing::{bill_by_price_list, bill_of_answer};
 
 const WEB_SEARCHES: &str = "web_search_requests";
 const FILE_SEARCHES: &str = "file_search_requests";

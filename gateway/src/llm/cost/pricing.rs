@@ -98,18 +98,6 @@ pub(crate) fn is_priced_option(price: &Price, option: &str, value: &str) -> bool
 
 /// What a gateway books for a whole answer to a request. `None`: the model has no price, or the answer reports no usage.
 pub fn bill_of_answer(
-    book: &PriceBook,
-    form: Form,
-    model: &str,
-    request: &Body,
-    answer: &[u8],
-) -> Option<Bill> {
-    bill_by_price_list(&PriceList::from_book(book), form, model, request, answer)
-}
-
-/// As [`bill_of_answer`], for prices that may have `final`.
-#[doc(hidden)]
-pub fn bill_by_price_list(
     book: &PriceList<'_>,
     form: Form,
     model: &str,

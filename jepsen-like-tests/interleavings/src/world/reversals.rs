@@ -4,7 +4,7 @@
 use holdfast_ledger::usage::reversal::Reverse;
 use holdfast_ledger::usage::{Content, Row, RowLeg};
 use holdfast_ledger::{AdjustmentId, Amounts, Book, Command, ReservationId, Unit};
-use holdfast_proto::usage::{RowContext, put_row_by_rules, read_row, reversal_of};
+use holdfast_proto::usage::{RowContext, put_row, read_row, reversal_of};
 use holdfast_proto::v1;
 
 use super::World;
@@ -45,7 +45,7 @@ impl BookingRows {
     fn find_rows(&self, id: ReservationId) -> impl Iterator<Item = v1::UsageRow> {
         self.0.iter().filter(move |(of, ..)| *of == id).filter_map(|(_, at_ms, row, legs, reversal)| {
             let mut bytes = Vec::new();
-            put_row_by_rules(
+            put_row(
                 &mut bytes,
                 row,
                 reversal.as_ref(),

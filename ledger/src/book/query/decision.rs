@@ -261,7 +261,6 @@ impl Book {
     }
 
     /// One balance at max(book time, `at_ms`), and whether it has `amount`. `None`: the active plan lacks its limit.
-    #[doc(hidden)]
     pub fn explain_balance(
         &self,
         key: &Arc<LineageId>,

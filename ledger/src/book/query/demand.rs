@@ -76,7 +76,6 @@ impl Book {
     }
 
     /// Whether the book has the id or the idempotency key of a reserve.
-    #[doc(hidden)]
     pub fn knows_reserve(&self, reserve: &Reserve) -> bool {
         self.find_by_id_or_key(reserve).is_some()
     }
@@ -156,7 +155,6 @@ impl Book {
 
     /// The buckets on which a settlement has used more or less than it held, each with its usage minus its hold. `receipt`
     /// is this book's answer to the settlement, and `rate_tokens` are those that were sent with it.
-    #[doc(hidden)]
     pub fn list_usage_differences<'a>(
         &'a self,
         receipt: &'a Receipt,
@@ -180,7 +178,6 @@ impl Book {
     }
 
     /// The weight of the tenant's tier in a line, or 1 if the plan sets none.
-    #[doc(hidden)]
     pub fn find_tenant_weight(&self, tenant: &TenantId) -> u32 {
         let Some(plan) = self.plan().map(|published| &published.plan) else { return 1 };
         let record = self.tenant(tenant).and_then(|version| version.record.as_deref());

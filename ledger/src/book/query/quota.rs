@@ -111,7 +111,6 @@ impl Book {
 
     /// The balances that tenants share and that are no budgets: buckets, slots and the quotas of providers. Lists at most
     /// `most` split balances of each limit.
-    #[doc(hidden)]
     pub fn list_shared_rates(&self, most: usize) -> Vec<LineageId> {
         let mut keys = Vec::new();
         for (limit, base) in self.list_base_lineages(QuerySubject::new(None, None), Lane::Enforced, false) {
@@ -134,17 +133,7 @@ impl Book {
 
     /// Like [`Book::quota`] for the subject of a request, but with at most one quota for each limit: the one for the
     /// request's route, model and region. So the work does not depend on how many accounts the subject has.
-    pub fn quota_of_request(&self, request: &Request, at_ms: u64) -> Vec<QuotaLine> {
-        self.quota_of_request_with(request, SentLabels::none(), at_ms)
-    }
-
-    /// As [`Book::quota_of_request`], for a request with labels.
-    pub fn quota_of_request_with(&self, request: &Request, sent: &SentLabels, at_ms: u64) -> Vec<QuotaLine> {
-        self.quota_of_request_named(request, OtherNames::none(), sent, at_ms)
-    }
-
-    /// As [`Book::quota_of_request_with`], for a model with other names.
-    pub fn quota_of_request_named(
+    pub fn quota_of_request(
         &self,
         request: &Request,
         other_names: &OtherNames,

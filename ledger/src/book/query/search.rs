@@ -48,7 +48,6 @@ impl Book {
 
     /// Passes each balance that an open reservation holds on to `visit`. Reads `most` rows from the index `from` on, and
     /// returns the index to continue from.
-    #[doc(hidden)]
     pub fn visit_holds(
         &self,
         from: u32,

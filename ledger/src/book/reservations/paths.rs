@@ -111,7 +111,7 @@ impl Path {
         let sources = [LabelSource::Tenant, LabelSource::Credential, LabelSource::Caller];
         let incomplete = plan.check_complete(&labels, &sources).err().map(String::into_boxed_str);
         let tier = generations.tier_to_match(plan, &request.tenant);
-        let applies = |limit: &Limit| limit.applies_with_named(request, other_names, &labels, tier);
+        let applies = |limit: &Limit| limit.applies_with(request, other_names, &labels, tier);
         let limits = plan.limits.iter().enumerate().filter(|(_, limit)| applies(limit));
         let legs: SmallVec<PathLeg, 8> = limits.map(|(index, limit)| PathLeg::new(index, limit)).collect();
         let model = request.model.clone();

@@ -17,12 +17,6 @@ const NOBODY: SecretHash = SecretHash([0; 32]);
 const LEFT_OUT_MS_MIN: u64 = 1_000;
 
 impl Book {
-    /// The name of [`Book::begin_new_cluster`] in earlier releases.
-    #[doc(hidden)]
-    pub fn begin_anew(&mut self, now_ms: u64) {
-        self.begin_new_cluster(now_ms);
-    }
-
     /// Makes the book of a backup the first one of a new cluster. `now_ms` is the time of the restore.
     ///
     /// The old cluster kept running after the backup, and this book does not know what that cluster did. These changes keep the

@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status};
 
 use crate::api::{Context, access, deadline, failures};
@@ -28,12 +29,10 @@ pub(crate) struct BackupsService {
 }
 
 type Part = Result<v1::SaveBackupResponse, Status>;
-type Parts = ReceiverStream<Part>;
+type Parts = BoxStream<v1::SaveBackupResponse>;
 
 #[tonic::async_trait]
 impl v1::backups_server::Backups for BackupsService {
-    type SaveStream = Parts;
-
     async fn save(&self, request: Request<v1::SaveBackupRequest>) -> Result<Response<Parts>, Status> {
         let begun = self.begin(request).await;
         if begun.is_ok() {
@@ -88,7 +87,7 @@ impl BackupsService {
                 metrics.note_backup(at_s);
             }
         }));
-        Ok(ReceiverStream::new(parts))
+        Ok(Box::pin(ReceiverStream::new(parts)))
     }
 
     /// Waits until this member has applied every command that was acknowledged before this call.

@@ -113,8 +113,6 @@ batched!(
 
 #[tonic::async_trait]
 impl v1::ledger_server::Ledger for LedgerService {
-    type BatchStream = BoxStream<v1::BatchResponse>;
-
     async fn reserve(&self, r: Request<v1::ReserveRequest>) -> Result<Response<v1::CommandAnswer>, Status> {
         self.handle_command(r.map(SingleRequest)).await
     }
@@ -168,7 +166,7 @@ impl v1::ledger_server::Ledger for LedgerService {
     async fn batch(
         &self,
         _: Request<Streaming<v1::BatchRequest>>,
-    ) -> Result<Response<Self::BatchStream>, Status> {
+    ) -> Result<Response<BoxStream<v1::BatchResponse>>, Status> {
         Err(Status::unimplemented(""))
     }
 }

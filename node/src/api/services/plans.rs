@@ -8,7 +8,7 @@ use holdfast_ledger::plan::{ParsedPlan, Plan, Route, Rule};
 use holdfast_ledger::query::{PublishedPlan, TenantVersion};
 use holdfast_ledger::{Book, Command};
 use holdfast_proto::convert::answers::encode_published;
-use holdfast_proto::convert::plans::{decode_document_with, decode_publish_request};
+use holdfast_proto::convert::plans::{decode_document, decode_publish_request};
 use holdfast_proto::convert::shadow::encode_rollout;
 use holdfast_proto::failure::FailureCause;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
@@ -385,7 +385,7 @@ impl PlansService {
             Some(v1::plan_ref::Plan::Document(document)) => {
                 let field = format!("{field}.document");
                 let decode = move |replica: &Replica| {
-                    decode_document_with(&field, &document, |document| replica.parse_plan(document))
+                    decode_document(&field, &document, |document| replica.parse_plan(document))
                 };
                 self.run_parser(at, decode).await
             }

@@ -62,12 +62,10 @@ impl v1::quotas_server::Quotas for QuotasService {
         self.cx.answer(self.read_statements(request).await)
     }
 
-    type WatchEventsStream = BoxStream<'static, Result<v1::WatchEventsResponse, Status>>;
-
     async fn watch_events(
         &self,
         request: Request<v1::WatchEventsRequest>,
-    ) -> Result<Response<Self::WatchEventsStream>, Status> {
+    ) -> Result<Response<BoxStream<'static, Result<v1::WatchEventsResponse, Status>>>, Status> {
         self.cx.answer(self.follow_events(&request))
     }
 }

@@ -33,7 +33,7 @@ impl QuotaRequest {
         let now_ms = cx.now_ms();
         let quotas = match (self.request.as_deref(), answer) {
             (Some((request, other_names, labels)), _) => {
-                cx.replica().read(|book| book.quota_of_request_named(request, other_names, labels, now_ms))
+                cx.replica().read(|book| book.quota_of_request(request, other_names, labels, now_ms))
             }
             (None, Answer::Reservation(receipt)) => {
                 cx.replica().read(|book| book.quota_of_hold(&receipt.hold, now_ms))

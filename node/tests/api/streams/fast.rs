@@ -8,10 +8,13 @@ use holdfast_client::{
     ReservationId, State, Unit,
 };
 use holdfast_ledger::command::{self, Correct, Release, Renew, ReportUnknown, Reserve, Settle, Start};
+use holdfast_proto::convert::answers::decode_batched_answer;
+use holdfast_proto::v1::ledger_client::LedgerClient;
 use holdfast_proto::{fast, v1};
 use prost::Message;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -30,10 +33,10 @@ limits:
   tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }
 ";
 
-/// Clients of the same member, each with its stream.
+/// Both streams of one member.
 struct Both {
     fast: Client,
-    batch: Client,
+    batch: Channel,
 }
 
 fn new_id() -> ReservationId {
@@ -83,10 +86,29 @@ fn lasting(outcome: Result<Decided, CallError>) -> Result<Done, Failure> {
 }
 
 impl Both {
+    async fn submit_in_batch(&self, command: &Command) -> Result<Decided, CallError> {
+        use v1::batch_command::Command as Wire;
+        let command = Some(match command {
+            Command::Reserve(command) => Wire::Reserve(command.into()),
+            Command::Start(command) => Wire::Start(command.into()),
+            Command::Settle(command) => Wire::Settle(command.into()),
+            Command::Release(command) => Wire::Release(command.into()),
+            Command::Correct(command) => Wire::Correct(command.into()),
+            Command::Renew(command) => Wire::Renew(command.into()),
+            Command::ReportUnknown(command) => Wire::ReportUnknown(command.into()),
+            other => panic!("{other:?}"),
+        });
+        let message = v1::BatchRequest { commands: vec![v1::BatchCommand { command, ..Default::default() }] };
+        let messages = tokio_stream::once(message).chain(tokio_stream::pending());
+        let mut answers = LedgerClient::new(self.batch.clone()).batch(messages).await.unwrap().into_inner();
+        let answer = answers.message().await.unwrap().unwrap().answers.remove(0);
+        decode_batched_answer(answer).unwrap().map_err(CallError::Rejected)
+    }
+
     /// Submits a command over one stream, and repeats it over the other. The answers must be the same.
     async fn submit(&self, command: Command) -> Result<Done, Failure> {
         let first = lasting(self.fast.submit(command.clone()).await);
-        let again = lasting(self.batch.submit(command.clone()).await);
+        let again = lasting(self.submit_in_batch(&command).await);
         assert_eq!(first, again, "{command:?}");
         assert_eq!(lasting(self.fast.submit(command.clone()).await), again, "{command:?}");
         let brief = self.fast.submit_brief(command).await;
@@ -121,7 +143,7 @@ impl Both {
 
     /// Whether a guard, which got brief answers, has the receipt that the ledger has.
     async fn check(&self, held: &Reservation) {
-        let Done::Receipt(known) = self.batch.get(held.id()).await.unwrap().done else { panic!() };
+        let Done::Receipt(known) = self.fast.get(held.id()).await.unwrap().done else { panic!() };
         assert_eq!(held.receipt(), &*known);
     }
 }
@@ -178,7 +200,7 @@ async fn ends(both: &Both) {
     let id = short.id;
     both.fast.submit(Command::Reserve(short.clone())).await.unwrap();
     eventually("the hold has ended", async || {
-        let Done::Receipt(receipt) = both.batch.get(id).await.ok()?.done else { return None };
+        let Done::Receipt(receipt) = both.fast.get(id).await.ok()?.done else { return None };
         receipt.ended_at_ms.map(drop)
     })
     .await;
@@ -204,7 +226,7 @@ async fn guards(both: &Both) {
 
     let mut held = both.fast.reserve(request()).await.unwrap();
     // Another program starts it.
-    both.batch.submit(start(held.id(), "op")).await.unwrap();
+    both.submit_in_batch(&start(held.id(), "op")).await.unwrap();
     held.renew(Duration::from_secs(7_200)).await.unwrap();
     both.check(&held).await;
     held.start("op").await.unwrap();
@@ -221,13 +243,11 @@ async fn guards(both: &Both) {
 
 async fn started_at_once(both: &Both) {
     let request = |tenant, amount| Request::new(tenant, "chat.generate").tokens(amount);
-    for client in [&both.fast, &both.batch] {
-        let mut held = client.reserve_started(request("g", 10), "op").await.unwrap();
-        assert_eq!((held.state(), held.is_new()), (State::Started, true));
-        both.check(&held).await;
-        held.settle(tokens(1)).await.unwrap();
-        both.check(&held).await;
-    }
+    let mut held = both.fast.reserve_started(request("g", 10), "op").await.unwrap();
+    assert_eq!((held.state(), held.is_new()), (State::Started, true));
+    both.check(&held).await;
+    held.settle(tokens(1)).await.unwrap();
+    both.check(&held).await;
     // The id belongs to another request, which the refused one must not start.
     let id = new_id();
     let first = both.fast.reserve(request("g", 10).id(id)).await.unwrap();
@@ -339,16 +359,12 @@ async fn both_streams_tell_the_same() {
     let leader = cluster.leader().await;
     publish(cluster.channel(leader), PLAN).await;
     let address = &cluster.configs[leader].client.listen;
-    let both = Both {
-        fast: Client::connect([address]).await.unwrap(),
-        batch: Client::builder([address]).only_batch(true).connect().await.unwrap(),
-    };
+    let both = Both { fast: Client::connect([address]).await.unwrap(), batch: cluster.channel(leader) };
     refusals_and_admissions(&both).await;
     ends(&both).await;
     guards(&both).await;
     started_at_once(&both).await;
-    one_id_for_two_requests(cluster.channel(leader), &both.batch).await;
+    one_id_for_two_requests(cluster.channel(leader), &both.fast).await;
     unreadable_messages(cluster.channel(leader)).await;
     both.fast.close().await;
-    both.batch.close().await;
 }

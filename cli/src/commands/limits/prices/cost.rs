@@ -4,7 +4,7 @@ use std::io::BufRead;
 use std::path::PathBuf;
 
 use holdfast_client::admission::engine::policy::{ModelSettings, PriceList, resolve};
-use holdfast_gateway::llm::{Body, Form, bill_by_price_list};
+use holdfast_gateway::llm::{Body, Form, bill_of_answer};
 use holdfast_ledger::Plan;
 use holdfast_ledger::plan::{Bill, BillItem, PlanExtension};
 use holdfast_proto::money::decimal;
@@ -82,7 +82,7 @@ fn calculate_bill(book: &PriceList<'_>, line: &str) -> Result<Bill, String> {
         return Err(format!("the plan has no price for the model {:?}", call.model));
     }
     let request = call.request.map_or_else(|| Body::parse(b"{}"), Ok).map_err(|error| error.to_string())?;
-    let bill = bill_by_price_list(
+    let bill = bill_of_answer(
         book,
         call.form.unwrap_or(Form::Chat),
         &call.model,

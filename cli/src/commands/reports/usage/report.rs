@@ -71,7 +71,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     warnings.extend(report.warning().map(|why| format!("the report lacks some usage: {why}")));
     if csv {
         let own_unit = unit_name::is_own().then(unit_name::of_tokens);
-        output::write(&usage::lines_csv_in_unit(&by, &report.lines, own_unit))?;
+        output::write(&usage::lines_csv(&by, &report.lines, own_unit))?;
         eprint!("{}", describe_adjustments(&report.adjustments));
         for warning in &warnings {
             eprintln!("warning: {warning}");

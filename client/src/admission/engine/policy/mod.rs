@@ -168,13 +168,11 @@ impl Policy {
     }
 
     /// Whether the ledger knows the option `key_only` of a reserve.
-    #[doc(hidden)]
     pub fn has_keyed_retries(&self) -> bool {
         self.rules_version >= KEYED_RETRIES
     }
 
     /// Whether a price may be `final`.
-    #[doc(hidden)]
     pub fn has_final_prices(&self) -> bool {
         self.rules_version >= FINAL_PRICES
     }

@@ -35,10 +35,6 @@ type Answers<T> = BoxStream<'static, Result<T, Status>>;
 
 #[tonic::async_trait]
 impl v1::usage_record_server::UsageRecord for RecordService {
-    type WatchStream = Answers<v1::UsagePage>;
-    type ReportStream = Answers<v1::UsageReport>;
-    type VerifyStream = Answers<v1::UsageCheck>;
-
     async fn status(
         &self,
         request: Request<v1::RecordStatusRequest>,
@@ -62,7 +58,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
     async fn watch(
         &self,
         request: Request<v1::WatchUsageRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+    ) -> Result<Response<Answers<v1::UsagePage>>, Status> {
         let pages = async {
             let first = request.get_ref().list.clone().unwrap_or_default();
             let listing = list::RowQuery::new(&self.cx, &first)?;
@@ -79,7 +75,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
     async fn report(
         &self,
         request: Request<v1::UsageReportRequest>,
-    ) -> Result<Response<Self::ReportStream>, Status> {
+    ) -> Result<Response<Answers<v1::UsageReport>>, Status> {
         let report = async {
             self.wait_for_record(&request, request.get_ref().stale).await?;
             long::report(&self.cx, request.get_ref())
@@ -101,7 +97,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
     async fn verify(
         &self,
         request: Request<v1::VerifyUsageRequest>,
-    ) -> Result<Response<Self::VerifyStream>, Status> {
+    ) -> Result<Response<Answers<v1::UsageCheck>>, Status> {
         let check = async {
             // Each member checks its own rows, so it does not ask the leader. A follower may not have applied the last one yet.
             let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
