@@ -59,7 +59,7 @@ fn strip_to_code(file: &str) -> String {
         if ["//", "/*", "* ", "#"].iter().any(|comment| line.starts_with(comment)) {
             continue;
         }
-        code += line.strip_suffix('\\').unwrap_or(line);
+        code += line.trim_suffix('\\');
         if !line.ends_with('\\') {
             code.push('\n');
         }

@@ -150,7 +150,7 @@ impl Rows {
         let mut text = String::new();
         for line in self.table.lines().skip(usize::from(!self.widths.is_empty())) {
             // The preset without borders still puts one space before the first column.
-            text.push_str(line.strip_prefix(' ').unwrap_or(&line).trim_end());
+            text.push_str(line.trim_prefix(' ').trim_end());
             text.push('\n');
         }
         text
@@ -166,7 +166,7 @@ fn with_titles(titles: Row) -> Table {
 
 /// Whether a cell is a number, perhaps with words after it, or money.
 fn is_number(text: &str) -> bool {
-    let text = text.strip_prefix('-').unwrap_or(text);
+    let text = text.trim_prefix('-');
     // Instants, addresses and ids also begin with digits but are not numbers.
     let other = |c: char| matches!(c, ':' | '-' | '.') || c.is_ascii_uppercase();
     let is_money = text.rsplit_once(' ').is_some_and(|(number, currency)| {

@@ -1,5 +1,6 @@
 //! Emergency shards on a real node: issued, signed, verified by their keys, closed, and refused.
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -76,11 +77,11 @@ fn a_shard_is_issued_signed_checked_and_closed_once() {
         assert_eq!(good(&mut keys, &certificate, now_ms()).unwrap(), ids[0]);
         let expires_at_ms = certificate.expires_at_ms;
         assert_eq!(good(&mut keys, &certificate, expires_at_ms), Err(NotGood::Expired(expires_at_ms)));
-        assert!(matches!(keys.verify(&certificate, "g2", 0), Err(NotGood::OtherGateway(_))));
+        assert_matches!(keys.verify(&certificate, "g2", 0), Err(NotGood::OtherGateway(_)));
         let more = v1::ShardCertificate { amounts: tokens(11), ..certificate.clone() };
         assert_eq!(good(&mut keys, &more, 0), Err(NotGood::Signature));
         let elsewhere = v1::ShardCertificate { cluster_id: "other".into(), ..certificate.clone() };
-        assert!(matches!(good(&mut keys, &elsewhere, 0), Err(NotGood::OtherCluster(_))));
+        assert_matches!(good(&mut keys, &elsewhere, 0), Err(NotGood::OtherCluster(_)));
 
         // The gateway restarts: calls with its earlier boot epoch are refused everywhere.
         assert_eq!(reason(client.register_gateway("g1", SECRETS[1], 0).await), ErrorReason::WrongIdentity);
@@ -89,7 +90,7 @@ fn a_shard_is_issued_signed_checked_and_closed_once() {
         assert_eq!(issue(&client, SECRETS[0], &ids[1]).await.unwrap_err().reason, ErrorReason::WrongIdentity);
         let newer = issue(&client, SECRETS[1], &ids[1]).await.unwrap();
         assert!(good(&mut keys, &newer, 0).is_ok());
-        assert!(matches!(good(&mut keys, &certificate, 0), Err(NotGood::Fenced { .. })));
+        assert_matches!(good(&mut keys, &certificate, 0), Err(NotGood::Fenced { .. }));
         certificate
     });
     let shards = node.ask(&["shard", "list"]).document();

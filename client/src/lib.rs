@@ -83,7 +83,7 @@
 //!     assert_eq!(chat(&limiter, 60).await.body(), "small");
 //!     assert_eq!(chat(&limiter, 60).await.status(), 429);
 //!
-//!     tokio::time::advance(std::time::Duration::from_secs(24 * 3600)).await;
+//!     tokio::time::advance(std::time::Duration::from_hours(24)).await;
 //!     assert_eq!(chat(&limiter, 60).await.body(), "large");
 //! }
 //! ```

@@ -139,7 +139,7 @@ pub const UNRESOLVED_LABELS_MAX: usize = 4_096;
 pub const USAGE_POLL: Duration = Duration::from_millis(200);
 
 /// How long a member may send nothing while it makes a report or a check of the usage record.
-pub const USAGE_SILENCE_MAX: Duration = Duration::from_secs(60);
+pub const USAGE_SILENCE_MAX: Duration = Duration::from_mins(1);
 
 /// How long [`Client::ask_ledger_ms`](crate::Client::ask_ledger_ms) waits. Any member can answer, also without a leader.
 pub const CLOCK_QUESTION_TIMEOUT: Duration = Duration::from_secs(2);

@@ -209,8 +209,7 @@ impl ClientBuilder {
     /// The addresses of the endpoints. There must be at least one. With TLS, an endpoint may begin with `https://`.
     fn parse_endpoints(&self, has_tls: bool) -> Result<Vec<String>, FieldError> {
         let scheme = if has_tls { "https://" } else { "" };
-        let endpoints =
-            self.endpoints.iter().map(|text| text.strip_prefix(scheme).unwrap_or(text)).enumerate();
+        let endpoints = self.endpoints.iter().map(|text| text.trim_prefix(scheme)).enumerate();
         let endpoints: Vec<String> =
             endpoints.map(|(at, text)| parse_endpoint(at, text)).collect::<Result<_, FieldError>>()?;
         if endpoints.is_empty() {
@@ -268,7 +267,7 @@ fn make_bearer_header(token: &str) -> Result<MetadataValue<Ascii>, FieldError> {
 /// `host:port`, with or without `http://` in front.
 fn parse_endpoint(at: usize, text: &str) -> Result<String, FieldError> {
     let field = || format!("endpoints[{at}]");
-    let bare = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
+    let bare = text.trim_prefix("http://").trim_end_matches('/');
     if bare.contains("://") {
         return Err(FieldError::new(field(), format!("is {text:?}; write host:port or http://host:port")));
     }

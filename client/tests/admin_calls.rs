@@ -1,5 +1,6 @@
 //! Reads and operators' calls: which member the client asks, and which calls it repeats.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_client::{CallError, Client, ErrorReason, Failure, LeaderHint, v1};
@@ -32,7 +33,7 @@ async fn a_publish_follows_the_leader_but_is_not_repeated_once_it_may_be_done() 
     let publishing_2 = publishing(&client);
     leader.next_publish().await.answer.send(Err(tonic::Status::unavailable("reset"))).unwrap();
     let error = publishing_2.await.unwrap().unwrap_err();
-    assert!(matches!(&error, CallError::Unknown(unknown) if unknown.attempts == 1), "{error}");
+    assert_matches!(&error, CallError::Unknown(unknown) if unknown.attempts == 1, "{error}");
 }
 
 #[tokio::test]
@@ -56,7 +57,7 @@ async fn every_problem_of_a_document_arrives() {
     let refusal = Failure::invalid(vec![problem(3), problem(9)]);
     member.next_publish().await.answer.send(Err(refusal.to_status())).unwrap();
     let error = publishing.await.unwrap().unwrap_err();
-    assert!(matches!(&error, CallError::Invalid(failure) if *failure == refusal), "{error}");
+    assert_matches!(&error, CallError::Invalid(failure) if *failure == refusal, "{error}");
 }
 
 #[tokio::test]
@@ -83,10 +84,8 @@ async fn a_read_that_nobody_answers_is_unavailable_and_not_unknown() {
     let member = Fake::spawn().await;
     let client = client(&[&member.address]).with_deadline(Duration::from_millis(100));
     let error = client.audit().await.unwrap_err();
-    assert!(
-        matches!(&error, CallError::Unavailable(failure) if failure.reason.has_no_side_effects()),
-        "{error}"
-    );
+    assert_matches!(&error, CallError::Unavailable(failure) if failure.reason.has_no_side_effects(),
+        "{error}");
     assert_ne!(error.reason(), Some(ErrorReason::OutcomeUnknown));
 }
 

@@ -1,5 +1,7 @@
 //! A backup is whole only if every announced byte has come.
 
+use std::assert_matches;
+
 use holdfast_client::v1::backups_server::{Backups, BackupsServer};
 use holdfast_client::v1::save_backup_response::Part;
 use holdfast_client::{CallError, ErrorReason, Failure, v1};
@@ -71,10 +73,8 @@ async fn a_member_that_leaves_out_the_usage_record_is_noticed() {
     let address = member(vec![block("HBAK\x01\x00 and the rest")]).await;
     let mut backup = client(&[&address]).backup_with_usage().await.unwrap();
     let error = backup.next().await.unwrap_err();
-    assert!(
-        matches!(&error, CallError::Invalid(failure) if failure.message.contains("earlier release")),
-        "{error}"
-    );
+    assert_matches!(&error, CallError::Invalid(failure) if failure.message.contains("earlier release"),
+        "{error}");
 }
 
 #[tokio::test]

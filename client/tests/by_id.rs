@@ -1,5 +1,6 @@
 //! Reservations of callers that keep their ids themselves.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_client::v1::batch_command::Command as Wire;
@@ -65,9 +66,7 @@ async fn a_reserve_by_id_starts_in_one_step_or_in_two() {
         } else {
             received.answer_without_start().await;
             let start = member.next().await;
-            assert!(
-                matches!(&start.command.command, Some(Wire::Start(start)) if start.operation == id.to_string())
-            );
+            assert_matches!(&start.command.command, Some(Wire::Start(start)) if start.operation == id.to_string());
             start.answer().await;
         }
         let Done::Receipt(receipt) = reserving.await.unwrap().unwrap().done else { panic!("a tombstone") };
@@ -110,7 +109,7 @@ async fn a_denied_start_is_unknown_after_its_reserve() {
     member.next().await.answer_without_start().await;
     member.next().await.refuse(Failure::new(ErrorReason::Denied, "no")).await;
     let outcome = reserving.await.unwrap();
-    assert!(matches!(outcome, Err(CallError::Unknown(_))), "{outcome:?}");
+    assert_matches!(outcome, Err(CallError::Unknown(_)));
 }
 
 #[tokio::test]

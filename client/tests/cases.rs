@@ -1,7 +1,6 @@
 //! The table of cases for lost answers, `sdk/cases.json`, which all clients run. The stand-in for a member gives the answers of the
 //! table in the form of the gRPC API.
 
-use std::convert::Infallible;
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -106,7 +105,7 @@ async fn give(received: &ReceivedCommand, answer: &Value) {
 }
 
 /// Gives the answers in their order. The last one repeats.
-async fn answer(member: &mut Fake, answers: &[Value], got: &mut Vec<Got>) -> Infallible {
+async fn answer(member: &mut Fake, answers: &[Value], got: &mut Vec<Got>) -> ! {
     loop {
         let received = member.next().await;
         let answer = answers.get(got.len()).or(answers.last()).unwrap();
@@ -134,7 +133,7 @@ async fn call(client: &Client, name: &str) -> Result<(), CallError> {
         "start" => reservation.start("op-1").await,
         "settle" => reservation.settle(Amounts::NONE.with(Unit::Tokens, 212)).await,
         "release" => reservation.release().await,
-        "renew" => reservation.renew(Duration::from_secs(60)).await,
+        "renew" => reservation.renew(Duration::from_mins(1)).await,
         other => panic!("the runner does not know the call {other}"),
     };
     let ended = ended.map(|_| ());

@@ -3,6 +3,8 @@
 #[path = "../../node/tests/architecture/imports.rs"]
 mod imports;
 
+use std::assert_matches;
+
 use imports::{Floors, code_and_tests, names_after, sources};
 
 const FRONT_FLOORS: Floors = Floors {
@@ -73,9 +75,7 @@ fn an_import_that_does_not_point_down_is_found() {
         ("task.rs", "use super::limiter::Limiter;", "limiter"),
     ] {
         let wrong = check_imports(path, text);
-        assert!(
-            matches!(&wrong[..], [one] if one.ends_with(&format!("imports {wanted}"))),
-            "{path}: {wrong:?}"
-        );
+        assert_matches!(&wrong[..], [one] if one.ends_with(&format!("imports {wanted}")),
+            "{path}: {wrong:?}");
     }
 }

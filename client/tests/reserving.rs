@@ -1,5 +1,6 @@
 //! Reservations against members that fail in every way that a cluster can.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_client::{
@@ -145,7 +146,7 @@ async fn a_refusal_of_the_only_attempt_is_reported_at_once() {
     let reserving = reserving(&client);
     member.next().await.refuse(spent()).await;
     let error = reserving.await.unwrap().unwrap_err();
-    assert!(matches!(&error, CallError::Rejected(failure) if failure.reason == ErrorReason::RejectedSpent));
+    assert_matches!(&error, CallError::Rejected(failure) if failure.reason == ErrorReason::RejectedSpent);
     client.close().await;
     assert!(member.nothing_came(), "nothing is held, so nothing is released");
 }
@@ -166,7 +167,7 @@ async fn a_refusal_after_a_lost_attempt_is_reported_once_the_id_is_closed() {
     assert!(!reserving.is_finished(), "the refusal waits for the tombstone");
     release.tombstone().await;
     let error = reserving.await.unwrap().unwrap_err();
-    assert!(matches!(error, CallError::Rejected(_)), "{error}");
+    assert_matches!(error, CallError::Rejected(_), "{error}");
 }
 
 #[tokio::test]
@@ -219,7 +220,7 @@ async fn a_reserve_with_an_unknown_outcome_is_resolved_with_its_labels() {
 
     // Another client does not know the labels, and sends nothing.
     let stranger = crate::support::client(&[&member.address]);
-    assert!(matches!(stranger.resolve(Unknown::clone(&unknown)).await, Err(CallError::Invalid(_))));
+    assert_matches!(stranger.resolve(Unknown::clone(&unknown)).await, Err(CallError::Invalid(_)));
     let resolving = tokio::spawn(async move { client.resolve(*unknown).await });
     let received = member.next().await;
     assert_eq!(received.id(), unanswered.id());
@@ -247,7 +248,7 @@ async fn no_leader_until_the_deadline_is_unavailable() {
         tries
     });
     let error = reserving.await.unwrap().unwrap_err();
-    assert!(matches!(&error, CallError::Unavailable(failure) if failure.reason == ErrorReason::NoLeader));
+    assert_matches!(&error, CallError::Unavailable(failure) if failure.reason == ErrorReason::NoLeader);
     assert!(playing.await.unwrap() > 1, "it was tried more than once");
 }
 
@@ -257,10 +258,10 @@ async fn nobody_there_is_unavailable_and_names_the_address() {
     let address = nobody.address();
     let client = client(&[&address]).with_deadline(Duration::from_millis(100));
     let error = client.reserve(request()).await.unwrap_err();
-    assert!(matches!(&error, CallError::Unavailable(failure) if failure.reason == ErrorReason::Unreachable));
+    assert_matches!(&error, CallError::Unavailable(failure) if failure.reason == ErrorReason::Unreachable);
     assert!(error.to_string().contains(&address), "{error}");
     let error = Client::builder([&address]).deadline(Duration::from_millis(100)).connect().await.unwrap_err();
-    assert!(matches!(error, CallError::Unavailable(_)), "{error}");
+    assert_matches!(error, CallError::Unavailable(_), "{error}");
 }
 
 #[tokio::test]
@@ -367,12 +368,10 @@ async fn malformed_requests_are_refused_before_they_are_sent() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
     let error = client.reserve(Request::new("a\nb", "chat")).await.unwrap_err();
-    assert!(matches!(&error, CallError::Invalid(failure) if failure.facts.violations[0].field == "tenant"));
+    assert_matches!(&error, CallError::Invalid(failure) if failure.facts.violations[0].field == "tenant");
     assert!(member.nothing_came());
     let error = Client::builder(["https://a:1"]).connect_lazy().unwrap_err();
-    assert!(
-        matches!(&error, CallError::Invalid(failure) if failure.facts.violations[0].field == "endpoints[0]")
-    );
+    assert_matches!(&error, CallError::Invalid(failure) if failure.facts.violations[0].field == "endpoints[0]");
 }
 
 #[tokio::test]
@@ -382,7 +381,7 @@ async fn a_refused_credential_is_a_decision() {
     member.refuses_streams(refusal.to_status());
     let client = Client::builder([&member.address]).token("s3cret").connect_lazy().unwrap();
     let error = client.reserve(request()).await.unwrap_err();
-    assert!(matches!(&error, CallError::Rejected(failure) if failure.reason == ErrorReason::Unauthenticated));
+    assert_matches!(&error, CallError::Rejected(failure) if failure.reason == ErrorReason::Unauthenticated);
     assert_eq!(member.credential().as_deref(), Some("Bearer s3cret"));
     assert!(member.nothing_came());
 }
@@ -449,7 +448,7 @@ async fn when_the_queue_is_full_the_client_says_so_and_later_everybody_is_told()
     for caller in callers {
         let outcome = tokio::time::timeout(TIMEOUT, caller).await.expect("every call ends").unwrap();
         let error = outcome.unwrap_err();
-        assert!(matches!(error, CallError::Rejected(_) | CallError::Unknown(_)), "{error}");
+        assert_matches!(error, CallError::Rejected(_) | CallError::Unknown(_), "{error}");
     }
 }
 
@@ -526,9 +525,7 @@ async fn an_id_that_is_refused_for_its_time_is_made_anew() {
         let received = member.next().await;
         assert_eq!(received.id(), id.to_string());
         received.refuse(refusal()).await;
-        assert!(
-            matches!(reserving.await.unwrap(), Err(CallError::Rejected(failure)) if failure.reason == reason)
-        );
+        assert_matches!(reserving.await.unwrap(), Err(CallError::Rejected(failure)) if failure.reason == reason);
         assert!(member.nothing_came());
     }
 }

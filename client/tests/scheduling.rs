@@ -1,5 +1,6 @@
 //! Tasks that wait for a slot, with and without a reservation.
 
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 use holdfast_client::v1::command_answer::Outcome as Done;
@@ -152,7 +153,7 @@ async fn a_reservation_is_started_in_the_ledger_when_it_has_its_slot() {
     });
     member.next().await.answer().await;
     let (waited, reservation) = starting.await.unwrap();
-    assert!(matches!(waited, Waited::Started(_)), "{waited:?}");
+    assert_matches!(waited, Waited::Started(_));
     assert_eq!((reservation.state(), scheduler.running()), (State::Started, 1));
     reservation.detach();
 }
@@ -172,6 +173,6 @@ async fn what_the_ledger_does_not_start_gets_no_slot() {
     });
     member.next().await.refuse(Failure::new(ErrorReason::WrongState, "EXPIRED")).await;
     let refused = starting.await.unwrap();
-    assert!(matches!(&refused, Err(CallError::Rejected(_))), "{refused:?}");
+    assert_matches!(&refused, Err(CallError::Rejected(_)));
     assert_eq!(scheduler.running(), 0);
 }

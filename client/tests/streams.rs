@@ -1,5 +1,7 @@
 //! Reservations that are started at once, and brief answers.
 
+use std::assert_matches;
+
 use holdfast_client::v1::batch_command::Command as Wire;
 use holdfast_client::{
     Amounts, CallError, Client, Command, ErrorReason, Failure, Request, Reservation, ReservationId, State, v1,
@@ -40,7 +42,7 @@ async fn a_reservation_is_started_in_one_step_or_in_two_if_the_member_only_reser
     assert_eq!((reservation.state(), reservation.is_new()), (State::Started, true));
     let settling = tokio::spawn(async move { reservation.settle(Amounts::NONE).await.map(drop) });
     let received = member.next().await;
-    assert!(matches!(&received.command.command, Some(Wire::Settle(settle)) if settle.operation == "op-1"));
+    assert_matches!(&received.command.command, Some(Wire::Settle(settle)) if settle.operation == "op-1");
     received.answer().await;
     settling.await.unwrap().unwrap();
 
@@ -56,7 +58,7 @@ async fn a_reservation_is_started_in_one_step_or_in_two_if_the_member_only_reser
     let received = member.next().await;
     received.answer_without_start().await;
     member.next().await.refuse(Failure::new(ErrorReason::WrongState, "the reservation is EXPIRED")).await;
-    assert!(matches!(refused.await.unwrap(), Err(CallError::Rejected(_))));
+    assert_matches!(refused.await.unwrap(), Err(CallError::Rejected(_)));
     let release = member.next().await;
     assert!(release.is_release() && release.id() == received.id());
     release.answer().await;

@@ -87,7 +87,7 @@ pub const CREDENTIAL_TTL: Duration = Duration::from_secs(30);
 pub const UNKNOWN_CREDENTIAL_TTL: Duration = Duration::from_secs(1);
 
 /// How long a browser keeps a key with which somebody has signed in at the console.
-pub const KEY_SESSION_LIFE: Duration = Duration::from_secs(12 * 3_600);
+pub const KEY_SESSION_LIFE: Duration = Duration::from_hours(12);
 
 /// How long a node may take to give out a session. It may have to ask the identity provider twice.
 pub const SIGN_IN_DEADLINE: Duration = Duration::from_secs(25);
@@ -98,7 +98,7 @@ pub const LINK_LABEL: &str = "one-time link to the console";
 pub const LINK_SESSION_LABEL: &str = "console session from a one-time link";
 
 /// How long somebody may take to sign in at the identity provider.
-pub const SIGN_IN_LIFE: Duration = Duration::from_secs(15 * 60);
+pub const SIGN_IN_LIFE: Duration = Duration::from_mins(15);
 
 /// Most bytes of the value of one cookie. Browsers take 4 096 with the name.
 pub const COOKIE_BYTES_MAX: usize = 4_000;
@@ -134,7 +134,7 @@ pub const HANDSHAKES_MAX: usize = 512;
 
 /// If the wait is at least this long, the answer tells clients not to retry automatically. The official SDKs ignore such a long
 /// `Retry-After` and would retry within seconds.
-pub const RETRY_WORTHWHILE: Duration = Duration::from_secs(60);
+pub const RETRY_WORTHWHILE: Duration = Duration::from_mins(1);
 
 /// The maximum number of bytes of an upstream's error that the gateway reads for the log.
 pub const REFUSAL_BYTES_MAX: usize = 16 << 10;
@@ -161,7 +161,7 @@ pub const UPSTREAM_PAUSE: Duration = Duration::from_secs(10);
 pub(crate) const UPSTREAM_BREAKERS_MAX: usize = 128;
 
 /// The longest `Retry-After` that the gateway honours. A wrong header must not keep requests away for hours.
-pub(crate) const UPSTREAM_WAIT_MAX: Duration = Duration::from_secs(60);
+pub(crate) const UPSTREAM_WAIT_MAX: Duration = Duration::from_mins(1);
 
 /// How many `Retry-After` waits the gateway remembers for an upstream. Each request searches them.
 pub(crate) const UPSTREAM_WAITS_MAX: usize = 64;
@@ -190,7 +190,7 @@ pub(crate) const KEY_FILE_ROUND: Duration = Duration::from_secs(1);
 /// How many requests to cancel one object are forwarded although the ledger has refused them: the first, and the two
 /// retries of an SDK. After [`CANCEL_PAUSE`], the same number may pass again.
 pub(crate) const CANCEL_TRIES_MAX: u32 = 3;
-pub(crate) const CANCEL_PAUSE: Duration = Duration::from_secs(60);
+pub(crate) const CANCEL_PAUSE: Duration = Duration::from_mins(1);
 
 /// Objects whose cancels the gateway counts. An entry takes some 200 bytes.
 pub(crate) const CANCELLED_MAX: u64 = 100_000;
@@ -208,7 +208,7 @@ pub const AGENT_TOKENS_MIN: u64 = 1_024;
 pub const AGENT_HELD_PAUSE_MS: u64 = 5_000;
 
 /// How long the gateway remembers whether an upstream has a list of models.
-pub(crate) const LIST_CHECK_AGE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const LIST_CHECK_AGE_MAX: Duration = Duration::from_mins(1);
 
 /// How long the gateway waits for the list of models of one of several upstreams.
 pub const MODELS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -220,10 +220,10 @@ pub const RESPONSE_PAUSE_MS: u64 = 500;
 pub const RESPONSE_PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// Old work is polled after a quarter of its age, but at least this often. A caller who finds it ended has it settled at once.
-pub(crate) const OLD_WORK_PAUSE_MAX: Duration = Duration::from_secs(300);
+pub(crate) const OLD_WORK_PAUSE_MAX: Duration = Duration::from_mins(5);
 
 /// How long the settlement of a response without usage waits for the streams that callers still read.
-pub(crate) const STREAMS_WAIT_MAX: Duration = Duration::from_secs(3_600);
+pub(crate) const STREAMS_WAIT_MAX: Duration = Duration::from_hours(1);
 
 /// How long the provider may take to answer a poll.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -242,10 +242,10 @@ pub const RESPONSE_QUESTIONS_MAX: usize = 32;
 
 /// How long the gateway polls a background response. Providers end responses within hours. If a provider does not end one, or
 /// refuses the polls, the held amounts are charged after this time. Otherwise they would stay held for ever.
-pub const RESPONSE_AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
+pub const RESPONSE_AGE_MAX: Duration = Duration::from_hours(24);
 
 /// How long the gateway polls a batch. Providers end batches within a day, and some within a week.
-pub(crate) const BATCH_AGE_MAX: Duration = Duration::from_secs(8 * 24 * 3_600);
+pub(crate) const BATCH_AGE_MAX: Duration = Duration::from_hours(8 * 24);
 
 /// How long a caller waits for the settlement of work that it has found ended, or that it wants to delete.
 pub(crate) const BATCH_SETTLE_WAIT: Duration = Duration::from_secs(5);
@@ -267,7 +267,7 @@ pub(crate) const BATCH_TENANT_DOWNLOADS_MAX: usize = 4;
 pub(crate) const REGISTRY_WRITE_MS: u64 = 120_000;
 
 /// The error share and the latency of an upstream cover this time, and at most so many attempts.
-pub(crate) const HEALTH_WINDOW: Duration = Duration::from_secs(15 * 60);
+pub(crate) const HEALTH_WINDOW: Duration = Duration::from_mins(15);
 pub(crate) const HEALTH_ATTEMPTS_MAX: usize = 1_000;
 
 /// Fewer failures in a row are no outage, unless a probe confirms them.
@@ -296,7 +296,7 @@ pub(crate) const WORK_LINKS_PAGE: u32 = 4;
 /// How often a gateway looks for work to adopt within the shortest usage deadline, and the bounds of the pause.
 pub(crate) const ADOPTION_ROUNDS_PER_DEADLINE: u32 = 10;
 pub(crate) const ADOPTION_PAUSE_MIN: Duration = Duration::from_millis(500);
-pub(crate) const ADOPTION_PAUSE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const ADOPTION_PAUSE_MAX: Duration = Duration::from_mins(1);
 
 /// The maximum number of lists of batches or files with ids that the ledger does not have yet.
 pub(crate) const BATCH_LISTS_MAX: usize = 3_000;
@@ -306,11 +306,11 @@ pub(crate) const BATCH_LIST_IDS_MAX: usize = 200;
 pub(crate) const BATCH_PAGE_MAX: usize = 20;
 
 /// The minimum time for which a restarted gateway polls a response, whatever the age of the response.
-pub const RESPONSE_ASKED_MIN: Duration = Duration::from_secs(3_600);
+pub const RESPONSE_ASKED_MIN: Duration = Duration::from_hours(1);
 
 /// How long the gateway asks for a background response that an emergency shard has admitted. A shard lives for 5 minutes, and the ledger
 /// counts all of it as used if its requests take longer.
-pub const RESPONSE_ON_SHARD_MAX: Duration = Duration::from_secs(60);
+pub const RESPONSE_ON_SHARD_MAX: Duration = Duration::from_mins(1);
 
 /// The gateway stops polling after the provider says this many times in a row that it does not have the response.
 pub const RESPONSE_GONE_TIMES: u32 = 4;
@@ -336,7 +336,7 @@ pub(crate) const ENVOY_UNCHECKED_PAUSE: Duration = Duration::from_secs(1);
 pub const ENVOY_MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// Longest time for an answer to Envoy, whatever the configuration says.
-pub const ENVOY_DEADLINE_MAX: Duration = Duration::from_secs(60);
+pub const ENVOY_DEADLINE_MAX: Duration = Duration::from_mins(1);
 
 /// If no call was answered for this long, the ledger counts as out of reach for Envoy's port. Far longer than a slow commit.
 pub const ENVOY_SILENCE: Duration = Duration::from_millis(500);

@@ -1,5 +1,6 @@
 //! What a subject gets depends neither on how many plans were published while it was idle, nor on how many limits it meets.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_ledger::command::{Command, EntryHeader, EpochBounds, PublishPlan, Request, Reserve};
@@ -40,7 +41,7 @@ impl Ledger {
         let (document, actor) = (text.into(), "test".parse().unwrap());
         let publish = PublishPlan { expected_generation: None, force: false, document, plan, actor };
         let answer = self.apply(at_ms, bounds, Command::PublishPlan(publish));
-        assert!(matches!(answer, Answer::Published { changed: true, .. }), "{answer:?}");
+        assert_matches!(answer, Answer::Published { changed: true, .. });
     }
 
     fn reserve(&mut self, at_ms: u64) -> Answer {

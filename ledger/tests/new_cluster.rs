@@ -1,5 +1,6 @@
 //! A new cluster that begins with the book of a backup repeats and continues nothing of the old one.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_ledger::answer::{Answer, Refusal};
@@ -126,9 +127,9 @@ fn ids_that_the_old_cluster_can_have_admitted_are_refused() {
         apply(&mut book, last_ms, &[reserve(BACKUP_MS + 1, 5), reserve(last_ms, 5), reserve(NOW_MS, 20)]);
     let too_old = |answer: &Answer| matches!(answer, Answer::Refused(Refusal::IdTooOld { .. }));
     assert!(too_old(&answers[0]) && too_old(&answers[1]), "{answers:?}");
-    assert!(matches!(answers[2], Answer::Reservation(_)), "the backup has this one: {answers:?}");
+    assert_matches!(answers[2], Answer::Reservation(_), "the backup has this one: {answers:?}");
     let newer = apply(&mut book, last_ms + 1, &[reserve(last_ms + 1, 5)]);
-    assert!(matches!(newer[0], Answer::Reservation(_)), "{newer:?}");
+    assert_matches!(newer[0], Answer::Reservation(_), "{newer:?}");
 }
 
 #[test]
@@ -149,7 +150,7 @@ fn shards_of_the_old_cluster_are_lost_and_its_gateways_register_again() {
     assert_eq!(shard.state, ShardState::Lost);
     assert!(shard.end.as_ref().unwrap().back.is_empty(), "{shard:?}");
     let again = apply(&mut book, RESTORE_MS, &[register(LATER_BOOT, known)]);
-    assert!(matches!(&again[0], Answer::Gateway(row) if row.boot_epoch > known), "{again:?}");
+    assert_matches!(&again[0], Answer::Gateway(row) if row.boot_epoch > known, "{again:?}");
     let report = book.audit();
     assert!(report.ok, "{report:?}");
 }
@@ -174,11 +175,11 @@ fn a_lost_shard_is_closed_once_and_not_from_a_journal_older_than_the_backup() {
         ];
         let answers = apply(&mut book, now_ms, &commands);
         assert_eq!(answers[0], conflict(ShardState::Lost));
-        assert!(matches!(answers[1], Answer::Shard(_)), "{answers:?}");
+        assert_matches!(answers[1], Answer::Shard(_), "{answers:?}");
         assert_eq!(answers[2], answers[1]);
         assert_eq!(answers[3], conflict(ShardState::Closed));
-        assert!(matches!(answers[4], Answer::Refused(_)), "{answers:?}");
-        assert!(matches!(answers[5], Answer::Reservation(_)), "{answers:?}");
+        assert_matches!(answers[4], Answer::Refused(_), "{answers:?}");
+        assert_matches!(answers[5], Answer::Reservation(_), "{answers:?}");
         let report = book.audit();
         assert!(report.ok, "{report:?}");
     }

@@ -1,5 +1,6 @@
 //! The plan format: what documents mean, and the message for each error.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_ledger::Plan;
@@ -162,12 +163,12 @@ fn every_way_to_write_a_limit_is_understood() {
     let Rule::Period { limit, calendar, .. } = &by("d").rule else { panic!("{:?}", by("d").rule) };
     assert_eq!((*limit, calendar.period, calendar.zone.as_str()), (30_000_000_000, Period::Week(7), "UTC"));
     assert_eq!(by("d").ladder, None);
-    assert!(matches!(&by("e").rule, Rule::Period { limit: 0, carry_debt: false, .. }));
+    assert_matches!(&by("e").rule, Rule::Period { limit: 0, carry_debt: false, .. });
     assert_eq!(by("e").ladder.map(|ladder| (ladder.alert_percent, ladder.degrade_percent)), Some((50, 95)));
-    assert!(matches!(&by("f").rule, Rule::Period { limit: u64::MAX, .. }));
+    assert_matches!(&by("f").rule, Rule::Period { limit: u64::MAX, .. });
     let Rule::Period { calendar, .. } = &by("g").rule else { panic!("{:?}", by("g").rule) };
     assert_eq!((calendar.period, calendar.zone.as_str()), (Period::Year(4), "Asia/Tokyo"));
-    assert!(matches!(&by("h").rule, Rule::Period { carry_over: 3, .. }));
+    assert_matches!(&by("h").rule, Rule::Period { carry_over: 3, .. });
     assert_eq!(by("h").overdraft_max, Some(9));
     assert_eq!(by("i").rule, Rule::Bucket { amount: 10_000, per_ms: 1, burst: 10_000 });
     assert_eq!(by("i").matches.model, ["x", "gpt-*"]);
@@ -180,7 +181,7 @@ fn the_nearest_word_on_a_subject_decides_its_rule() {
                 beta: {limits: {b: 0, m: 4000 CNY}}\n\
                 defaults: {user: {limits: {u: 6}}}\n";
     let plan = Plan::parse(&with_rest(rest)).unwrap();
-    assert!(matches!(rule(&plan, "t", "acme", None), Rule::Unlimited { calendar: Some(_) }), "the record");
+    assert_matches!(rule(&plan, "t", "acme", None), Rule::Unlimited { calendar: Some(_) }, "the record");
     assert_eq!(
         rule(&plan, "u", "acme", Some("x")),
         Rule::Bucket { amount: 30, per_ms: 1000, burst: 60 },
@@ -201,19 +202,21 @@ fn the_nearest_word_on_a_subject_decides_its_rule() {
         Rule::Bucket { amount: 0, per_ms: 1000, burst: 0 },
         "0 in the record"
     );
-    assert!(matches!(rule(&plan, "m", "beta", None), Rule::Period { limit: 4_000_000_000, .. }), "money");
-    assert!(
-        matches!(rule(&plan, "t", "none", None), Rule::Period { limit: 100, carry_over: 5, .. }),
+    assert_matches!(rule(&plan, "m", "beta", None), Rule::Period { limit: 4_000_000_000, .. }, "money");
+    assert_matches!(
+        rule(&plan, "t", "none", None),
+        Rule::Period { limit: 100, carry_over: 5, .. },
         "the limit"
     );
     let set = TenantRecord { tier: Some(TierId::new("gold").unwrap()), ..TenantRecord::default() };
     let t = plan.limit(&limit_id("t")).unwrap();
-    assert!(
-        matches!(plan.effective_rule(t, Some(&set), None), Rule::Period { limit: 300, .. }),
+    assert_matches!(
+        plan.effective_rule(t, Some(&set), None),
+        Rule::Period { limit: 300, .. },
         "a set record"
     );
     let g = plan.limit(&limit_id("g")).unwrap();
-    assert!(matches!(plan.effective_rule(g, Some(&set), None), Rule::Period { limit: 100, .. }), "global");
+    assert_matches!(plan.effective_rule(g, Some(&set), None), Rule::Period { limit: 100, .. }, "global");
 }
 
 /// An invalid plan is refused as a whole, and every problem is reported with its line.

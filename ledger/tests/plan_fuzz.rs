@@ -85,10 +85,7 @@ const FRAGMENTS: [&str; 68] = [
 fn mutate(random: &mut ChaCha8Rng) -> String {
     let mut text = [THREE_LEVEL, THREE_LEVEL, COMPANY, COMPANY, ""][random.random_range(0..5)].to_owned();
     for _ in 0..random.random_range(1..10) {
-        let mut at = random.random_range(0..=text.len());
-        while !text.is_char_boundary(at) {
-            at -= 1;
-        }
+        let at = text.floor_char_boundary(random.random_range(0..=text.len()));
         match random.random_range(0..8) {
             0 => text.truncate(at),
             1 | 2 => {

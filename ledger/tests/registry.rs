@@ -1,5 +1,6 @@
 //! The registry against a plain map that forgets nothing, and its bounds.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::limits::*;
@@ -168,11 +169,11 @@ fn a_full_space_of_the_registry_refuses_only_new_entries_and_empties_bit_by_bit(
     for (name, bytes) in [(0, 1), (REGISTRY_NAME_BYTES_MAX + 1, 1), (1, REGISTRY_VALUE_BYTES_MAX + 1)] {
         let write =
             WriteEntry { key: key("s", "", &"n".repeat(name)), value: value(bytes), ..new(&book, "", "") };
-        assert!(matches!(send(&mut book, 1, &write), Err(Refusal::Invalid { .. })));
+        assert_matches!(send(&mut book, 1, &write), Err(Refusal::Invalid { .. }));
     }
 
     let before = rows(&mut book);
-    assert!(matches!(apply(&mut book, 9, Command::Tick), Answer::Ticked { more: true, .. }));
+    assert_matches!(apply(&mut book, 9, Command::Tick), Answer::Ticked { more: true, .. });
     assert_eq!(rows(&mut book), before - REGISTRY_FORGOTTEN_PER_ENTRY);
     assert_eq!(book.entry(&key("work", "acme", "02000"), 0), None);
     while matches!(apply(&mut book, 9, Command::Tick), Answer::Ticked { more: true, .. }) {}

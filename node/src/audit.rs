@@ -56,7 +56,7 @@ mod tests {
     use crate::replica::NoEffects;
 
     /// Enough for a loaded machine to run both threads.
-    const TIMEOUT: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_mins(1);
 
     const NOW_MS: u64 = 1_796_083_200_000;
 

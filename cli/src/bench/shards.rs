@@ -16,7 +16,7 @@ const ROUTE: &str = "shards";
 /// Shards of each gateway.
 const SHARDS: u32 = 128;
 /// How often each gateway renews all its shards.
-const RENEWAL: Duration = Duration::from_secs(60);
+const RENEWAL: Duration = Duration::from_mins(1);
 
 /// A gateway with its shards.
 struct Gateway {

@@ -19,7 +19,7 @@ use crate::commands::limits::plan;
 use crate::failure::{Failure, Outcome};
 
 /// How long the nodes may take until they serve. Long enough for a busy machine with a slow disk.
-const SERVE_TIMEOUT: Duration = Duration::from_secs(60);
+const SERVE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Deadline of one check of one node.
 const LOOK_DEADLINE: Duration = Duration::from_millis(500);
 /// Deadline of a call on the cluster. Longer than an election.

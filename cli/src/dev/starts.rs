@@ -122,7 +122,7 @@ mod tests {
 
     /// Retries, since parallel tests may use one of these ports for a moment.
     fn reopen(wanted: &LayoutOptions) -> Layout {
-        let give_up = Instant::now() + Duration::from_secs(60);
+        let give_up = Instant::now() + Duration::from_mins(1);
         loop {
             match Layout::open(wanted) {
                 Err(busy) if busy.problem.contains("cannot be used") && Instant::now() < give_up => {

@@ -36,7 +36,7 @@ fn is_digits(text: &str) -> bool {
 /// Converts a number to JSON syntax. YAML and Python also accept `+5`, `1_000`, `.5` and `5.`.
 pub fn normalize_number(text: &str) -> Cow<'_, str> {
     let text = text.trim();
-    let text = text.strip_prefix('+').unwrap_or(text);
+    let text = text.trim_prefix('+');
     let needs_rewrite =
         text.contains('_') || text.starts_with('.') || text.contains(".e") || text.ends_with('.');
     if !needs_rewrite || !text.contains(|c: char| c.is_ascii_digit()) {

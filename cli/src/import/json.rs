@@ -13,10 +13,9 @@ const DEPTH_MAX: usize = 32;
 pub fn read(document: &str, file: &Arc<str>) -> Option<Node> {
     let root: &RawValue = serde_json::from_str(document).ok()?;
     let line_breaks: Vec<usize> = document.match_indices('\n').map(|(at, _)| at).collect();
-    let start = document.as_ptr() as usize;
-    // The text of each value is a slice of the document, so its memory address gives its line.
+    // The text of each value is a slice of the document, so its place gives its line.
     let locate = |text: &str| {
-        let offset = (text.as_ptr() as usize).saturating_sub(start);
+        let offset = document.substr_range(text).map_or(0, |range| range.start);
         At { file: Arc::clone(file), line: line_breaks.partition_point(|at| *at < offset) + 1 }
     };
     parse_node(root, &locate, DEPTH_MAX)

@@ -14,7 +14,7 @@ use tracing_subscriber::layer::Context;
 const LINES_MAX: u32 = 10;
 
 /// See [`LINES_MAX`].
-const WINDOW: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_mins(1);
 
 /// The Raft library writes several lines for each attempt to reach a member or to elect a leader. The node logs these events
 /// itself, and the library's fatal errors too. So a global log level shows nothing of the library, unless the filter names it.

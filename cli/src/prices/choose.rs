@@ -30,7 +30,7 @@ pub fn check_pattern(text: &str) -> Result<String, String> {
     if text.is_empty() {
         return Err("is empty".into());
     }
-    if text.strip_suffix('*').unwrap_or(text).contains('*') {
+    if text.trim_suffix('*').contains('*') {
         return Err("has a * before its end".into());
     }
     Ok(text.to_owned())

@@ -15,7 +15,7 @@ use holdfast_node::storage::log::{Log, LogConfig};
 use super::{Answer, program};
 
 /// How long a test waits before it fails. Long, since the machine may be busy.
-pub const SOON: Duration = Duration::from_secs(60);
+pub const SOON: Duration = Duration::from_mins(1);
 
 /// A node's configuration and its data directory, in a folder of the test.
 pub struct Site {

@@ -56,7 +56,7 @@ impl Machine {
     /// Runs a command of the page and returns its output. An error is what a failed command has printed.
     pub fn run(&mut self, command: &str) -> Result<String, String> {
         let command = self.here(command);
-        let words: Vec<&str> = command.strip_prefix("sudo ").unwrap_or(&command).split_whitespace().collect();
+        let words: Vec<&str> = command.trim_prefix("sudo ").split_whitespace().collect();
         match words.as_slice() {
             ["export", variable] => set(&mut self.variables, variable),
             ["useradd", "--system", .., user] => {

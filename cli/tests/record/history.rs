@@ -63,7 +63,7 @@ fn every_statement_of_an_idle_node_can_be_read() {
 /// The holds expire while the node is stopped, and so in its first entry.
 #[test]
 fn pages_have_all_expiries_of_one_revision() {
-    let ttl = Duration::from_secs(600);
+    let ttl = Duration::from_mins(10);
     let folder = tempfile::tempdir().unwrap();
     let site = Site::new(folder.path(), "");
     let node = site.start(&["--bootstrap"]);

@@ -1,5 +1,7 @@
 //! Tests of every sequence of steps that a call can take.
 
+use std::assert_matches;
+
 use holdfast_proto::ledger::answer::State;
 use holdfast_proto::{ErrorReason, Failure, LeaderHint};
 
@@ -110,13 +112,13 @@ fn an_id_that_has_ended_is_closed_and_one_that_has_not_is_unknown() {
     };
     let rejected = Step::End(Verdict::Rejected(failure(ErrorReason::RejectedSpent)));
     assert_eq!(close(State::Expired), rejected);
-    assert!(matches!(close(State::Started), Step::End(Verdict::Unknown(_))));
+    assert_matches!(close(State::Started), Step::End(Verdict::Unknown(_)));
     let too_old =
         last(Kind::Reserve, [lost(), failed(ErrorReason::RejectedSpent), failed(ErrorReason::IdTooOld)]);
     assert_eq!(too_old, rejected);
     let denied =
         last(Kind::Reserve, [lost(), failed(ErrorReason::RejectedSpent), failed(ErrorReason::Denied)]);
-    assert!(matches!(denied, Step::End(Verdict::Unknown(_))), "{denied:?}");
+    assert_matches!(denied, Step::End(Verdict::Unknown(_)));
 }
 
 #[test]
@@ -128,7 +130,7 @@ fn an_id_from_the_future_is_closed_when_its_time_has_come() {
     call.resume(0);
     assert_eq!(call.on_reply(0, in_future(), 0), Step::Close);
     for _ in 0..5 {
-        assert!(matches!(call.on_reply(0, in_future(), 0), Step::Pause { .. }), "not at once");
+        assert_matches!(call.on_reply(0, in_future(), 0), Step::Pause { .. }, "not at once");
         assert_eq!(call.resume(0), Step::Close);
     }
     assert_eq!(
@@ -159,8 +161,8 @@ fn what_makes_no_sense_is_invalid() {
 
 #[test]
 fn a_publish_is_not_repeated_once_it_may_have_been_done() {
-    assert!(matches!(last(Kind::Once, [lost()]), Step::End(Verdict::Unknown(_))));
-    assert!(matches!(last(Kind::Once, [failed(ErrorReason::TimedOut)]), Step::End(Verdict::Unknown(_))));
+    assert_matches!(last(Kind::Once, [lost()]), Step::End(Verdict::Unknown(_)));
+    assert_matches!(last(Kind::Once, [failed(ErrorReason::TimedOut)]), Step::End(Verdict::Unknown(_)));
     assert_eq!(last(Kind::Once, [failed(ErrorReason::NoLeader)]), Step::Send { attempt: 1 });
 }
 
@@ -190,9 +192,9 @@ fn out_of_time_is_unavailable_only_if_every_attempt_was_certainly_not_done() {
         assert!(now_ms < DEADLINE);
     }
     let (verdict, _) = until_the_end(Kind::Reserve, &lost());
-    assert!(matches!(verdict, Verdict::Unknown(_)));
+    assert_matches!(verdict, Verdict::Unknown(_));
     let (verdict, _) = until_the_end(Kind::Read, &lost());
-    assert!(matches!(verdict, Verdict::Unavailable(failure) if failure.reason == ErrorReason::Unreachable));
+    assert_matches!(verdict, Verdict::Unavailable(failure) if failure.reason == ErrorReason::Unreachable);
 }
 
 #[test]
@@ -228,7 +230,7 @@ fn a_call_with_an_unknown_outcome_asks_a_busy_ledger_until_the_deadline() {
     let mut call = Call::resumed(Kind::Reserve, DEADLINE, 1);
     call.resume(0);
     let step = call.on_reply(DEADLINE - 100, failed(ErrorReason::Overloaded), 0);
-    assert!(matches!(step, Step::Pause { .. }), "{step:?}");
+    assert_matches!(step, Step::Pause { .. });
     assert_eq!(call.resume(DEADLINE - 1), Step::Send { attempt: 3 });
 }
 
@@ -238,7 +240,7 @@ fn one_lost_attempt_makes_the_end_unknown() {
     call.resume(0);
     call.on_reply(0, lost(), 0);
     let step = call.on_reply(DEADLINE - 1, failed(ErrorReason::NoLeader), 0);
-    assert!(matches!(step, Step::End(Verdict::Unknown(_))), "{step:?}");
+    assert_matches!(step, Step::End(Verdict::Unknown(_)));
 }
 
 #[test]
@@ -271,7 +273,7 @@ fn a_pause_is_never_shorter_than_the_member_asks_for() {
 #[test]
 fn no_attempt_starts_after_the_deadline() {
     let mut call = Call::new(Kind::Reserve, 0);
-    assert!(matches!(call.resume(0), Step::End(Verdict::Unavailable(_))));
+    assert_matches!(call.resume(0), Step::End(Verdict::Unavailable(_)));
 }
 
 #[test]
@@ -290,8 +292,8 @@ fn replies_tell_where_to_go() {
 #[test]
 fn a_pause_past_the_deadline_ends_with_the_reason_of_the_pause() {
     let mut call = Call::new(Kind::Read, 1_000);
-    assert!(matches!(call.resume(0), Step::Send { .. }));
+    assert_matches!(call.resume(0), Step::Send { .. });
     let unreachable = Failure::new(ErrorReason::Unreachable, "nobody listens there");
-    assert!(matches!(call.on_reply(0, Reply::NotSent(unreachable.clone()), 0), Step::Pause { .. }));
+    assert_matches!(call.on_reply(0, Reply::NotSent(unreachable.clone()), 0), Step::Pause { .. });
     assert_eq!(call.resume(1_000), Step::End(Verdict::Unavailable(unreachable)));
 }

@@ -1,6 +1,7 @@
 //! Tests of the life cycle of a request, one answer at a time.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_proto::ledger::Unit;
@@ -124,7 +125,7 @@ fn an_unknown_reserve_is_repeated_under_its_id_with_attempts_counted_on() {
         }
     }
     done(&mut life, State::Released);
-    assert!(matches!(life.stage(), Stage::Over(End::Refused(_))), "{:?}", life.stage());
+    assert_matches!(life.stage(), Stage::Over(End::Refused(_)), "{:?}", life.stage());
     assert_eq!(life.unknown_since_ms(), None);
 }
 
@@ -133,7 +134,7 @@ fn what_can_neither_be_known_nor_closed_is_not_asked_in_a_circle() {
     let (mut life, _) = begin();
     let mut step = life.on_reply(0, Reply::Lost("for a test".into()), None, 0);
     for _ in 0..10 {
-        assert!(matches!(step, LifeStep::Pause { .. }), "{step:?}");
+        assert_matches!(step, LifeStep::Pause { .. });
         assert_eq!(life.resume(0), LifeStep::Send);
         assert_eq!(refused(&mut life, ErrorReason::Denied), LifeStep::Send, "its id is to be closed");
         step = refused(&mut life, ErrorReason::Denied);
@@ -159,7 +160,7 @@ fn a_reserve_that_had_no_effect_is_over() {
     let (mut life, _) = begin();
     let late = CALL_MS * 10;
     life.on_reply(late, Reply::Failed(Failure::new(ErrorReason::NoLeader, "")), None, 0);
-    assert!(matches!(life.stage(), Stage::Over(End::Unavailable(_))));
+    assert_matches!(life.stage(), Stage::Over(End::Unavailable(_)));
 }
 
 #[test]
@@ -170,7 +171,7 @@ fn a_caller_that_goes_away_leaves_nothing_held() {
             done(&mut life, State::Reserved);
         }
         assert_eq!(life.abandon(0), LifeStep::Send);
-        assert!(matches!(life.outgoing().unwrap().as_ref(), Command::Release(_)));
+        assert_matches!(life.outgoing().unwrap().as_ref(), Command::Release(_));
         done(&mut life, State::Released);
         assert_eq!(life.stage(), &Stage::Over(End::Released));
     }
@@ -198,12 +199,12 @@ fn what_a_key_found_is_released_under_its_own_id() {
 fn refusals_end_a_life_where_it_stands() {
     let (mut life, _) = begin();
     refused(&mut life, ErrorReason::RejectedSpent);
-    assert!(matches!(life.stage(), Stage::Over(End::Refused(_))));
+    assert_matches!(life.stage(), Stage::Over(End::Refused(_)));
     let (mut life, _) = begin();
     done(&mut life, State::Reserved);
     life.start(operation(), 0).unwrap();
     refused(&mut life, ErrorReason::WrongState);
-    assert!(matches!(life.stage(), Stage::Over(End::NotStarted(_))));
+    assert_matches!(life.stage(), Stage::Over(End::NotStarted(_)));
     for (reason, forgotten) in [(ErrorReason::Conflict, false), (ErrorReason::NotFound, true)] {
         let (mut life, _) = begin();
         done(&mut life, State::Reserved);

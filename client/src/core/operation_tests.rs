@@ -1,6 +1,8 @@
 //! Tests the order of the calls to journal, ledger and upstream, and the result of each lost answer.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
+
 use super::*;
 use crate::error::Unknown;
 
@@ -20,7 +22,7 @@ fn starting() -> Operation {
     let (mut operation, step) = Operation::begin(ID, "op".parse().unwrap());
     assert_eq!((step, operation.journal()), (OperationStep::Write(None), None));
     let submit = operation.written();
-    assert!(matches!(submit, OperationStep::Submit(command) if matches!(*command, Command::Start(_))));
+    assert_matches!(submit, OperationStep::Submit(command) if matches!(*command, Command::Start(_)));
     assert_eq!(operation.journal(), Some(None), "a gateway that is killed now has to find it");
     operation
 }
@@ -32,7 +34,7 @@ fn it_is_written_down_started_run_and_settled() {
     let end = OperationEnd::used(Amounts::NONE.with(Unit::Tokens, 5).with(Unit::Slots, 1));
     assert_eq!(end.actual, Amounts::NONE.with(Unit::Tokens, 5));
     let OperationStep::WriteAndSubmit(written, command) = operation.end(end) else { panic!() };
-    assert!(matches!(*command, Command::Settle(settle) if settle.actual == end.actual && !settle.estimated));
+    assert_matches!(*command, Command::Settle(settle) if settle.actual == end.actual && !settle.estimated);
     assert_eq!((written, operation.journal()), (end, Some(Some(end))));
     assert_eq!(operation.clone().on_answer(Ok(())), OperationStep::Settled);
     assert_eq!(operation.on_answer::<()>(Err(unknown())), OperationStep::NotSettled(unknown()));
@@ -55,10 +57,10 @@ fn what_was_not_confirmed_does_not_run_and_used_nothing() {
 #[test]
 fn only_a_ledger_that_does_not_answer_is_out_of_reach() {
     let of = |error| Asked::<()>::from(Err(error));
-    assert!(matches!(of(unavailable(ErrorReason::Overloaded)), Asked::Busy(_)));
-    assert!(matches!(of(unavailable(ErrorReason::NoLeader)), Asked::OutOfReach { release: None, .. }));
-    assert!(matches!(of(unknown()), Asked::OutOfReach { release: Some(ID), .. }));
+    assert_matches!(of(unavailable(ErrorReason::Overloaded)), Asked::Busy(_));
+    assert_matches!(of(unavailable(ErrorReason::NoLeader)), Asked::OutOfReach { release: None, .. });
+    assert_matches!(of(unknown()), Asked::OutOfReach { release: Some(ID), .. });
     let no_access = CallError::Rejected(Failure::new(ErrorReason::Unauthenticated, ""));
-    assert!(matches!(of(no_access), Asked::OutOfReach { release: None, .. }));
+    assert_matches!(of(no_access), Asked::OutOfReach { release: None, .. });
     assert_eq!(Asked::from(Ok(3)), Asked::Held(3));
 }

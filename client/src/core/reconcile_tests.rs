@@ -1,6 +1,8 @@
 //! Tests each path from a journal record to an end that the ledger confirms.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
+
 use holdfast_proto::convert::answers::Done;
 use holdfast_proto::ledger::{Refusal, Unit};
 
@@ -54,8 +56,8 @@ fn what_used_something_is_started_first_and_settled_as_it_was_said() {
 fn who_was_killed_asks_for_a_receipt_and_then_guesses() {
     let mut known = of(None);
     assert_eq!(known.begin(), ReconcileStep::AskReceipt);
-    assert!(matches!(known.on_receipt(Some(tokens(3).with(Unit::Slots, 1))), ReconcileStep::Write(ended)
-        if ended == OperationEnd { actual: tokens(3), estimated: false }));
+    assert_matches!(known.on_receipt(Some(tokens(3).with(Unit::Slots, 1))), ReconcileStep::Write(ended)
+        if ended == OperationEnd { actual: tokens(3), estimated: false });
     assert_eq!(word(&known.written()), "settle 3");
     let mut guessed = of(None);
     guessed.begin();

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used)]
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -73,7 +72,7 @@ async fn work(Path(way): Path<String>, Extension(meter): Extension<Meter>, head:
         pause(&head, "body").await;
         "second"
     };
-    let parts = stream::iter(["first"]).chain(stream::once(second)).map(Ok::<_, Infallible>);
+    let parts = stream::iter(["first"]).chain(stream::once(second)).map(Ok::<_, !>);
     match way.as_str() {
         "error" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         "stream" => Body::from_stream(parts).into_response(),

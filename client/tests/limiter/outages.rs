@@ -1,5 +1,6 @@
 //! A ledger that is late, busy or away.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_client::admission::memory::Condition;
@@ -49,7 +50,7 @@ async fn a_limiter_that_starts_in_an_outage_admits_when_it_has_the_plan() {
     let world = World::new(&plan("    on_unavailable: open\n", TOKENS));
     world.ledger.set_condition(Condition::Away);
     let limiter = world.open();
-    assert!(matches!(limiter.admit(asking(5)).await, Err(CallError::Unavailable(_))));
+    assert_matches!(limiter.admit(asking(5)).await, Err(CallError::Unavailable(_)));
     assert!(!limiter.is_ready());
     world.ledger.set_condition(Condition::Healthy);
     pass_seconds(10).await;

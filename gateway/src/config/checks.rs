@@ -367,7 +367,7 @@ fn wrong_log_level(filter: &str) -> Option<String> {
 
 /// Whether the client crate accepts this endpoint.
 fn is_endpoint(text: &str) -> bool {
-    let address = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
+    let address = text.trim_prefix("http://").trim_end_matches('/');
     let parts = address.rsplit_once(':').filter(|_| !address.contains("://"));
     parts.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
 }

@@ -143,7 +143,7 @@ impl GatewayConfig {
 /// What is wrong with the path of a rule.
 pub(super) fn wrong_path(path: &str) -> Option<String> {
     const OWN: [&str; 6] = ["/api/", "/admin/", "/livez", "/readyz", "/metrics", "/openapi.json"];
-    let stem = path.strip_suffix("/*").unwrap_or(path);
+    let stem = path.trim_suffix("/*");
     if !path.starts_with('/') || stem.contains(['*', '{', '}', '?', '#', ' ']) {
         return Some(format!("is {path:?}; must be a path such as /v1/models or /v1/models/*"));
     }

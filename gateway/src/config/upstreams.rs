@@ -253,7 +253,7 @@ impl Upstream {
         if self.other_models != Some(true) {
             return false;
         }
-        let simplify = |name: &str| name.strip_suffix(":latest").unwrap_or(name).to_ascii_lowercase();
+        let simplify = |name: &str| name.trim_suffix(":latest").to_ascii_lowercase();
         let model = simplify(model);
         let longest_pattern = |upstream: &Upstream| {
             let fitting =
@@ -417,7 +417,7 @@ pub(super) fn deserialize_upstreams<'de, D: Deserializer<'de>>(from: D) -> Resul
 /// What is wrong with a pattern of models. A plan has the same patterns.
 pub(super) fn wrong_pattern(pattern: &str) -> Option<String> {
     let name = pattern.replace(r"\\", "").replace(r"\*", "");
-    let stem = name.strip_suffix('*').unwrap_or(&name);
+    let stem = name.trim_suffix('*');
     let is_wrong = pattern.is_empty() || pattern.trim() != pattern || stem.contains(['*', '\\']);
     is_wrong.then(|| {
         format!("is {pattern:?}; must be a model, or the beginning of its name and *, such as gpt-*; for a * in the name, write \\*")

@@ -3,7 +3,6 @@
 //! Envoy waits for some milliseconds. An answer that takes longer does not prove an outage, so a check in the background then waits
 //! longer. During an outage, requests do not wait for the ledger at all. This leaves them the time to write the journal.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -46,7 +45,7 @@ impl OutageMonitor {
     }
 
     /// Checks the ledger when an answer was late, and during an outage until it answers.
-    pub(super) async fn watch(&self) -> Infallible {
+    pub(super) async fn watch(&self) -> ! {
         loop {
             self.suspected.notified().await;
             while !self.ledger_answers().await {

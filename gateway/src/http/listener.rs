@@ -1,7 +1,6 @@
 //! Accepts and serves HTTP connections until the gateway stops. Each connection takes a seat, and the number of seats
 //! is limited.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -121,7 +120,7 @@ impl Listener {
                 if connection_seat.is_refused() || leaving.is_cancelled() {
                     answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
-                Ok::<_, Infallible>(answer.map(|body| AnswerBody { body, _answering: answering }))
+                Ok::<_, !>(answer.map(|body| AnswerBody { body, _answering: answering }))
             }
             .instrument(span)
         });

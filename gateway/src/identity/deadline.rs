@@ -75,7 +75,7 @@ mod tests {
         };
 
         let edge = Arc::new(Caller::Gateway("edge".parse().unwrap()));
-        let late = Instant::now() + Duration::from_secs(600);
+        let late = Instant::now() + Duration::from_mins(10);
         assert_eq!(
             identify_after(CredentialLookup::Caller(Arc::clone(&edge), None), late).await.unwrap(),
             edge

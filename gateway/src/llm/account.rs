@@ -212,6 +212,8 @@ fn texts_in(part: &[u8]) -> impl Iterator<Item = String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use rand::{RngExt, SeedableRng};
     use rand_chacha::ChaCha8Rng;
     use serde_json::json;
@@ -289,7 +291,7 @@ mod tests {
             );
             let text = format!("{before}{words}{after}");
             for request in [json!({"model": text}), json!({"a": [{ text: 1 }]})] {
-                assert!(matches!(told(&message, &request), None | Some(Echo)), "seed {seed}: {message}");
+                assert_matches!(told(&message, &request), None | Some(Echo), "seed {seed}: {message}");
             }
         }
         let answer = br#"{"error":{"message":"Invalid API key: extra"}}"#;

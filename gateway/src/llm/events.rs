@@ -60,7 +60,7 @@ pub fn data_of(event: &[u8]) -> Option<Cow<'_, [u8]>> {
     for end in line_ends(event).chain([event.len()]) {
         let line = &event[std::mem::replace(&mut start, end + 1)..end];
         let Some(value) = line.strip_prefix(b"data:") else { continue };
-        let value = value.strip_prefix(b" ").unwrap_or(value);
+        let value = value.trim_prefix(b" ");
         match &mut data {
             None => data = Some(Cow::Borrowed(value)),
             Some(data) => {

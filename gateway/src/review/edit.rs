@@ -226,5 +226,5 @@ impl<'a> Offsets<'a> {
 /// The end of a line, without its line break.
 fn line_end(document: &str, from: usize) -> usize {
     let line = document[from..].split('\n').next().unwrap_or_default();
-    from + line.strip_suffix('\r').unwrap_or(line).len()
+    from + line.trim_suffix('\r').len()
 }

@@ -56,7 +56,7 @@ impl Review {
         let is_edited = |key: &str| old.models.get(key) != new.models.get(key);
         let mut left_behind: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for key in new.models.keys().filter(|key| !is_edited(key) && find_plain_entry(&list, key).is_none()) {
-            let plain = strip_date(key.strip_suffix('*').unwrap_or(key));
+            let plain = strip_date(key.trim_suffix('*'));
             if let Some(plain) = plain.filter(|plain| new.models.contains_key(*plain) && is_edited(plain)) {
                 left_behind.entry(plain).or_default().push(key);
             }

@@ -255,7 +255,7 @@ mod tests {
         ] {
             let streak = play(steps).0.streak;
             assert_eq!(
-                streak.is_some_and(|streak| streak.is_outage(Duration::from_secs(60))),
+                streak.is_some_and(|streak| streak.is_outage(Duration::from_mins(1))),
                 is_down,
                 "{steps}"
             );

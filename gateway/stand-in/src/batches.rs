@@ -4,7 +4,6 @@
 //! counts as finished.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -309,7 +308,7 @@ impl Batch {
         }
         Body::from_stream(futures_util::stream::once(async move {
             tokio::time::sleep(delay).await;
-            Ok::<_, Infallible>(results)
+            Ok::<_, !>(results)
         }))
     }
 

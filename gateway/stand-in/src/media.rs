@@ -1,6 +1,5 @@
 //! The mock provider's answers to requests for images, speech, transcription, rerank and moderation.
 
-use std::convert::Infallible;
 use std::future::ready;
 
 use axum::http::header::CONTENT_TYPE;
@@ -79,7 +78,7 @@ pub async fn parts(
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let Some(Ok(boundary)) = kind.map(multer::parse_boundary) else { return Ok(None) };
     let wrong = |error: multer::Error| ProviderError::new(StatusCode::BAD_REQUEST, error.to_string());
-    let mut reader = multer::Multipart::new(stream::once(ready(Ok::<_, Infallible>(body.clone()))), boundary);
+    let mut reader = multer::Multipart::new(stream::once(ready(Ok::<_, !>(body.clone()))), boundary);
     let mut parts = Vec::new();
     while let Some(part) = reader.next_field().await.map_err(wrong)? {
         let name = part.name().unwrap_or_default().to_owned();

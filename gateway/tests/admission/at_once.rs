@@ -1,5 +1,6 @@
 //! Requests that the ledger admits and starts in one step, while that call or its answer is delayed.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use serde_json::json;
@@ -84,7 +85,7 @@ async fn only_the_first_of_many_refusals_is_written_to_the_journal() {
     gateway.stop().await;
     // The beginning and the end of the admitted request, and the beginning of the first refused one. If the spare operation came too
     // late for that request, it is there too.
-    assert!(matches!(written(&world).len(), 3 | 4), "{:?}", written(&world));
+    assert_matches!(written(&world).len(), 3 | 4, "{:?}", written(&world));
 }
 
 /// The reservation of each record in the journal's file, also of removed records.

@@ -1,5 +1,6 @@
 //! A request that waits is judged by the current credentials, plan and upstreams.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_client::{CallError, ErrorReason, Request, Reservation, Unit, v1};
@@ -182,7 +183,7 @@ async fn wait_on_a_limiter_through_a_publish(addition: &str) -> Result<Option<u6
     let limiter = limiter::open(&world).await;
     let admit = async |tenant: &str| {
         let request = Request::new(tenant, "chat").model("large").estimate(0, 7);
-        let admitted = limiter.admit(request.wait(Duration::from_secs(60))).await?;
+        let admitted = limiter.admit(request.wait(Duration::from_mins(1))).await?;
         let held = admitted.reserved().get(Unit::Micros);
         admitted.release().await;
         Ok::<_, CallError>(held)
@@ -209,10 +210,7 @@ async fn a_request_that_waits_on_a_limiter_holds_the_new_price() {
 async fn a_request_that_waits_on_a_limiter_is_refused_when_its_model_is_forbidden() {
     let list = "allowed_models:\n  only-small: { match: { tenant: acme }, models: [small] }\n";
     let outcome = wait_on_a_limiter_through_a_publish(list).await;
-    assert!(
-        matches!(&outcome, Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::Denied),
-        "{outcome:?}"
-    );
+    assert_matches!(&outcome, Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::Denied);
 }
 
 #[tokio::test(flavor = "multi_thread")]

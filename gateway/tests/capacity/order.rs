@@ -96,7 +96,7 @@ async fn small_chats_pass_a_large_request_that_waits_for_a_budget() {
         first.release().await.unwrap();
     };
     let (second, ()) =
-        tokio::join!(world.ledger.reserve(large().wait(Duration::from_secs(60))), chat_and_release);
+        tokio::join!(world.ledger.reserve(large().wait(Duration::from_mins(1))), chat_and_release);
     second.unwrap().release().await.unwrap();
 }
 

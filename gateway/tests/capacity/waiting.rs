@@ -1,5 +1,6 @@
 //! A limit with `wait_max`, through every entry point.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,7 +14,7 @@ use crate::world::{World, plan};
 
 const RATE: &str =
     "  rate: { scope: tenant, unit: requests, bucket: { amount: 40, per: 1s, burst: 2 }, wait_max: 1m }\n";
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_loses_no_request_at_two_gateways_a_limiter_and_a_client() {
@@ -30,7 +31,7 @@ async fn a_job_loses_no_request_at_two_gateways_a_limiter_and_a_client() {
     );
     assert!(chats.iter().all(|answer| answer.status == 200));
     assert!(admitted.iter().all(Result::is_ok) && reserved.iter().all(Result::is_ok));
-    assert!(matches!(world.ledger.reserve(request().id(ReservationId(1))).await, Err(CallError::Invalid(_))));
+    assert_matches!(world.ledger.reserve(request().id(ReservationId(1))).await, Err(CallError::Invalid(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

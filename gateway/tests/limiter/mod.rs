@@ -4,6 +4,7 @@ mod grpc;
 mod money;
 mod spans;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_client::{
@@ -83,11 +84,11 @@ async fn an_error_at_the_start_says_what_to_do() {
     let error = async |(client, options)| Limiter::open(client, options).await.unwrap_err();
     let first = open(&world).await;
     let in_use = error(settings(&world)).await;
-    assert!(matches!(&in_use, LimiterError::Journal(why) if why.contains("its own data_dir")), "{in_use}");
+    assert_matches!(&in_use, LimiterError::Journal(why) if why.contains("its own data_dir"), "{in_use}");
     first.close().await;
     let (client, options) = settings(&world);
     let nameless = error((client, LimiterOptions::new("two\nlines", options.data_dir))).await;
-    assert!(matches!(&nameless, LimiterError::Invalid(why) if why.contains("`name`")), "{nameless}");
+    assert_matches!(&nameless, LimiterError::Invalid(why) if why.contains("`name`"), "{nameless}");
 
     world.key("acme", "acme").await;
     world.set_key("own", "hf_own_secret", Holder::Gateway).await;
@@ -95,7 +96,7 @@ async fn an_error_at_the_start_says_what_to_do() {
     let (client, mut options) = settings(&world);
     options.deadline = Duration::from_millis(100);
     let cut_off = Limiter::open(client, options).await.unwrap();
-    assert!(matches!(cut_off.admit(asking(1)).await, Err(CallError::Unavailable(_))));
+    assert_matches!(cut_off.admit(asking(1)).await, Err(CallError::Unavailable(_)));
     cut_off.close().await;
     world.cluster.configs[0].access.mode = holdfast_node::config::AccessMode::Closed;
     world.cluster.start(0);

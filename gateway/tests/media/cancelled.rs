@@ -1,6 +1,5 @@
 //! Background responses that are streamed and then cancelled, at a provider that reports no usage for them.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::http::Uri;
@@ -40,7 +39,7 @@ async fn gateways(world: &World, name: &str, fields: Value, streams_at_once: boo
         let mut cancelled = is_cancelled.subscribe();
         let events = stream::iter(events).then(async |event| {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-            Ok::<_, Infallible>(format!("data: {event}\n\n"))
+            Ok::<_, !>(format!("data: {event}\n\n"))
         });
         let end = stream::once(async move {
             Ok(cancelled.wait_for(|is| *is).await.map(|_| String::new()).unwrap_or_default())

@@ -1,5 +1,6 @@
 //! From claims to people: the forms of real providers, and wrong configurations.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -60,10 +61,7 @@ async fn claims_may_be_nested_lists_or_addresses() {
         of(json!({"hd": "not-my.internal", "groups": {"/teams/web": true}})),
         Err(TokenError::NoAccess)
     );
-    assert!(matches!(
-        of(json!({"groups": ["/teams/ web"], "hd": "my.internal"})),
-        Err(TokenError::Claim(..))
-    ));
+    assert_matches!(of(json!({"groups": ["/teams/ web"], "hd": "my.internal"})), Err(TokenError::Claim(..)));
     assert_eq!(
         of(json!({"cost_centre": 4711, "hd": "my.internal"})).unwrap().labels,
         label("project", "cc-4711")

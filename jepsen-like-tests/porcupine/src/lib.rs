@@ -25,7 +25,7 @@ pub const BUDGET_LIMIT: &str = "budget-tokens";
 pub const BUDGET_TOKENS: u64 = 100;
 
 /// The search may need exponential time, so it is given up after this time for one budget.
-const SEARCH_TIME_MAX: Duration = Duration::from_secs(60);
+const SEARCH_TIME_MAX: Duration = Duration::from_mins(1);
 
 /// The result for one history.
 #[derive(Debug, Default, Serialize)]

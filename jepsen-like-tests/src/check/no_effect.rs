@@ -47,6 +47,8 @@ pub fn check(operations: &[Operation], replayed: &Replayed) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::assert_matches;
+
     use super::*;
     use crate::check::replay;
     use crate::fixture::Story;
@@ -73,7 +75,7 @@ mod tests {
     fn a_rejected_reservation_that_is_held_is_found() {
         let mut story = Story::with_one_reservation();
         let reserve = &mut story.operations[1];
-        assert!(matches!(reserve.call, Call::Reserve { .. }));
+        assert_matches!(reserve.call, Call::Reserve { .. });
         (reserve.outcome, reserve.revision) = (Outcome::Rejected, None);
         assert_eq!(found(&story), 1);
     }

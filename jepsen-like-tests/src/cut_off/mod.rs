@@ -33,7 +33,7 @@ const PATIENT_RAFT: &str = "[raft]\nheartbeat_ms = 500\nelection_ms_min = 4000\n
 const TENANT: &str = "acme";
 
 /// How long the harness waits for each step. Long, since the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Most requests before the cut.
 const WARM_MAX: u64 = 12;

@@ -72,7 +72,7 @@ pub struct SimRun {
 const CALL_TIMEOUT_MS: u64 = 5_000;
 
 /// Longest time for each of these: the cluster becomes ready, the clients finish their calls, the nodes reach the same state.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long the nodes may still act on a fault that has ended, such as a wrong clock.
 const RECOVERY: Duration = Duration::from_secs(5);

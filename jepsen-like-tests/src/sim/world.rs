@@ -393,7 +393,7 @@ mod tests {
             for node in world.nodes() {
                 world.ensure_up(node).await;
             }
-            assert!(world.wait_until(Duration::from_secs(60), || world.leader().is_some()).await);
+            assert!(world.wait_until(Duration::from_mins(1), || world.leader().is_some()).await);
             // The nodes keep links to each other once they have measured their round trips.
             Sim::sleep(Duration::from_secs(5)).await;
             Arc::downgrade(&world.links)

@@ -1,5 +1,6 @@
 //! Many concurrent requests.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_interleavings::seed;
@@ -62,11 +63,9 @@ fn a_settle_never_lets_a_reserve_slip_in() {
         };
         let (settled, refused) =
             if reserve_first { (&answers[1], &answers[0]) } else { (&answers[0], &answers[1]) };
-        assert!(
-            matches!(settled, Answer::Reservation(r) if r.state == State::Settled),
-            "round {round}: {settled:?}"
-        );
-        assert!(matches!(refused, Answer::Refused(_)), "round {round}: {refused:?}");
+        assert_matches!(settled, Answer::Reservation(r) if r.state == State::Settled,
+            "round {round}: {settled:?}");
+        assert_matches!(refused, Answer::Refused(_), "round {round}: {refused:?}");
     }
     assert!(book.audit().ok, "{:?}", book.audit().violations);
 }

@@ -1,5 +1,7 @@
 //! A repeated settle, and one with a different amount.
 
+use std::assert_matches;
+
 use jepsen_like_tests::history::{Answered, Outcome};
 use jepsen_like_tests::sim::{Scenario, Sim, WorldOptions};
 use openraft_rt::AsyncRuntime;
@@ -23,8 +25,8 @@ fn a_repeated_settle_gives_the_receipt_and_another_one_conflicts() {
         let other = scenario.call(&id, settle("tokens", 31)).await;
         assert_eq!((other.outcome, other.code.as_deref()), (Outcome::Rejected, Some("CONFLICT")));
         let read = scenario.call(&id, jepsen_like_tests::history::Call::Get).await;
-        assert!(matches!(&read.answered, Some(Answered::Receipt(receipt))
-            if receipt.actual.as_ref().and_then(|actual| actual.get("tokens")) == Some(&30)));
+        assert_matches!(&read.answered, Some(Answered::Receipt(receipt))
+            if receipt.actual.as_ref().and_then(|actual| actual.get("tokens")) == Some(&30));
         assert_sound(&mut scenario).await;
     });
 }

@@ -1,6 +1,7 @@
 //! Faults that last while a majority is healthy. Nothing is healed before calls succeed.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::path::Path;
 use std::process::Command;
 
@@ -155,7 +156,7 @@ async fn a_client_that_reaches_only_followers_has_a_tunnel_until_the_leader_is_i
     let is_named = |failure: &Failure| {
         failure.reason == ErrorReason::Unreachable && failure.message.contains(&site.told(leader))
     };
-    assert!(matches!(&pinned, CallError::Unavailable(failure) if is_named(failure)), "{pinned}");
+    assert_matches!(&pinned, CallError::Unavailable(failure) if is_named(failure), "{pinned}");
 
     site.network.mend();
     let reading = tokio::spawn(async move { while events.next().await.is_ok() {} });
@@ -174,7 +175,7 @@ async fn a_tunnel_leads_only_to_the_leader() {
         let first = v1::TunnelRequest { node_id, ..Default::default() };
         let status = carrier.open(futures_util::stream::iter([first])).await.unwrap_err();
         let reason = Failure::from_status(&status).unwrap().reason;
-        assert!(matches!(reason, ErrorReason::NotLeader | ErrorReason::NoLeader), "{status}");
+        assert_matches!(reason, ErrorReason::NotLeader | ErrorReason::NoLeader, "{status}");
     }
     assert!(!site.has_tunnels(&followers).await);
 }

@@ -14,7 +14,7 @@ use jepsen_like_tests::torment::{Cluster, FaultKind, Options, holdfast_binary, h
 use jepsen_like_tests::workload::{PlanShape, document};
 
 /// How long the tests wait for a condition. Long, since the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The faults that every machine allows, in short periods.
 #[test]

@@ -47,6 +47,8 @@ impl RetiredMember {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use std::assert_matches;
+
     use super::*;
     use crate::answer::{Answer, Refusal};
     use crate::command::{Command, EntryHeader};
@@ -84,7 +86,7 @@ mod tests {
             retire(&mut book, MEMBER_CHANGES, number, number.into());
         }
         let one_more = retire(&mut book, MEMBER_CHANGES, 1_000_000, 1_000_000);
-        assert!(matches!(one_more, Answer::Refused(Refusal::Overloaded { .. })), "{one_more:?}");
+        assert_matches!(one_more, Answer::Refused(Refusal::Overloaded { .. }));
         assert_eq!(book.retired_members().count(), RETIRED_MEMBERS_MAX);
         assert!(book.retired_member(1, 0).is_some());
     }
@@ -93,7 +95,7 @@ mod tests {
     fn earlier_rules_refuse_it_and_the_digest_stays() {
         let mut book = Book::new();
         let refused = retire(&mut book, TRAFFIC_REPORTS, 3, 30);
-        assert!(matches!(refused, Answer::Refused(Refusal::NeedsRules { .. })), "{refused:?}");
+        assert_matches!(refused, Answer::Refused(Refusal::NeedsRules { .. }));
         assert_eq!((book.retired_members().count(), book.small_sum), (0, 0));
     }
 }

@@ -255,6 +255,8 @@ impl From<Labels> for SentLabels {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -273,11 +275,11 @@ mod tests {
     fn bad_names_and_values_are_refused() {
         let refused = |name: &str, value: &str| Labels::new([(name, value)]).unwrap_err();
         for name in ["", "1st", "a+b", "a=b", "é", "\u{1}", &"n".repeat(LABEL_NAME_BYTES_MAX + 1)] {
-            assert!(matches!(refused(name, "v"), LabelError::Name(_)), "{name:?}");
+            assert_matches!(refused(name, "v"), LabelError::Name(_), "{name:?}");
         }
         assert_eq!(refused("model", "v"), LabelError::Reserved("model".into()));
         for value in ["", "a\0b", " a", "{a}", &"v".repeat(257)] {
-            assert!(matches!(refused("run", value), LabelError::Value(..)), "{value:?}");
+            assert_matches!(refused("run", value), LabelError::Value(..), "{value:?}");
         }
         let many = |count: usize| Labels::new((0..count).map(|number| (format!("l{number}"), "v")));
         assert!(many(LABELS_PER_PLAN_MAX + 1).is_ok());

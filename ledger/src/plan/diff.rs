@@ -187,11 +187,7 @@ fn record_facts(record: &TenantRecord) -> Facts {
 
 /// Formats a pattern for a list. Like the `Debug` form of names, adds quotes if the end of the pattern would be unclear.
 fn show_pattern(pattern: &str) -> String {
-    if is_within_id(pattern.strip_suffix('*').unwrap_or(pattern)) {
-        pattern.to_owned()
-    } else {
-        Quoted(pattern).to_string()
-    }
+    if is_within_id(pattern.trim_suffix('*')) { pattern.to_owned() } else { Quoted(pattern).to_string() }
 }
 
 fn put_match(facts: &mut Facts, matches: &Match) {

@@ -92,6 +92,8 @@ fn count_bytes(name: &ModelName) -> usize {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -104,7 +106,7 @@ mod tests {
     #[test]
     fn bad_names_and_long_lists_are_refused() {
         for name in ["", "a\nb", " a", "{a}"] {
-            assert!(matches!(OtherNames::new([name]), Err(OtherNamesError::Name(_))), "{name:?}");
+            assert_matches!(OtherNames::new([name]), Err(OtherNamesError::Name(_)), "{name:?}");
         }
         let many = |count: usize| OtherNames::new((0..count).map(|number| format!("{number:07}")));
         assert_eq!(many(OTHER_NAMES_BYTES_MAX / 8).unwrap().bytes(), OTHER_NAMES_BYTES_MAX);

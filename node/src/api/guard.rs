@@ -6,7 +6,6 @@
 //! - The gRPC library refuses a message that is too large before any service is called. Its status has no reason, so
 //!   a caller could not know whether anything was done. This layer replaces it with a status that has one.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -55,14 +54,14 @@ impl<S: NamedService> NamedService for GuardedService<S> {
 
 impl<S> Service<Request<Body>> for GuardedService<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !> + Clone + Send + 'static,
     S::Future: Send + 'static,
 {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = ResponseFuture;
 
-    fn poll_ready(&mut self, task: &mut std::task::Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, task: &mut std::task::Context<'_>) -> Poll<Result<(), !>> {
         self.inner.poll_ready(task)
     }
 
@@ -74,7 +73,7 @@ where
     }
 }
 
-type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+type ResponseFuture = BoxFuture<'static, Result<Response<Body>, !>>;
 
 /// Answers a request with `serve` if the caller may make it. Not generic, since it is the same for every service.
 fn answer(

@@ -72,10 +72,10 @@ impl LedgerTime {
 mod tests {
     use super::*;
 
-    const MINUTE: Duration = Duration::from_secs(60);
-    const HOUR: Duration = Duration::from_secs(3_600);
+    const MINUTE: Duration = Duration::from_mins(1);
+    const HOUR: Duration = Duration::from_hours(1);
     /// The true time when a test begins.
-    const BEGIN: Duration = Duration::from_secs(1_796_083_200);
+    const BEGIN: Duration = Duration::from_hours(20788 * 24);
 
     /// A ledger whose clocks have been right so far, and the true time.
     struct World {

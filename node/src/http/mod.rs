@@ -5,7 +5,6 @@
 
 mod page;
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -114,7 +113,7 @@ async fn serve_connection(stream: Connection, status: Arc<dyn StatusSource>, sto
             Ok(()) => respond(request.method(), request.uri().path(), status.as_ref()),
             Err(refused) => refuse(refused),
         };
-        async move { Ok::<_, Infallible>(response) }
+        async move { Ok::<_, !>(response) }
     });
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())

@@ -106,7 +106,7 @@ pub const SHARD_ASKS_MAX: usize = 128;
 pub const SHARD_SECRET_BYTES: std::ops::RangeInclusive<usize> = 32..=128;
 
 /// Longest deadline of a call. Longer deadlines are shortened to it.
-pub const DEADLINE_MAX: Duration = Duration::from_secs(600);
+pub const DEADLINE_MAX: Duration = Duration::from_mins(10);
 
 /// The node answers at most this long before the caller's deadline: enough for a round trip on one machine and for
 /// a loaded machine to send the answer.
@@ -221,13 +221,13 @@ pub const REFUSED_PAUSE_MAX: Duration = Duration::from_millis(700);
 pub const REFUSED_PAUSES_MAX: usize = 1_024;
 
 /// How long a node remembers the refused calls of an address.
-pub const REFUSED_REMEMBERED: Duration = Duration::from_secs(600);
+pub const REFUSED_REMEMBERED: Duration = Duration::from_mins(10);
 
 /// Most addresses whose refused calls a node remembers: about 100 bytes each.
 pub const REFUSED_SOURCES_MAX: usize = 1_024;
 
 /// Shortest time between two lines in the log about refused calls of one address.
-pub const REFUSED_LOG_INTERVAL: Duration = Duration::from_secs(60);
+pub const REFUSED_LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// How long a stopping node answers the calls under way before it closes the connections.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -243,7 +243,7 @@ pub const BACKUP_MESSAGES_WAITING: usize = 4;
 
 /// A caller that reads nothing of a backup for this long does not get the rest. Its permit and the space on the disk
 /// are free then.
-pub const BACKUP_IDLE: Duration = Duration::from_secs(60);
+pub const BACKUP_IDLE: Duration = Duration::from_mins(1);
 
 /// Records of a backup that are written before the caller is told of the progress: some tenths of a second.
 pub const BACKUP_RECORDS_PER_STEP: u64 = 1 << 18;
@@ -262,7 +262,7 @@ pub const BACKUP_DUE_POLL: Duration = Duration::from_millis(250);
 pub const BACKUP_RETRY_MIN: Duration = Duration::from_secs(10);
 
 /// The longest such pause.
-pub const BACKUP_RETRY_MAX: Duration = Duration::from_secs(600);
+pub const BACKUP_RETRY_MAX: Duration = Duration::from_mins(10);
 
 /// A backup whose time is further ahead than this does not delay the next one, seconds.
 pub const BACKUP_AHEAD_S: u64 = 60;
@@ -289,7 +289,7 @@ pub const MEMBER_STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 pub const EVENT_STREAMS_MAX: usize = 256;
 
 /// How long a node remembers a gateway whose stream of events ended: the gateway may be connecting to another member.
-pub const GATEWAY_REMEMBERED: Duration = Duration::from_secs(60);
+pub const GATEWAY_REMEMBERED: Duration = Duration::from_mins(1);
 
 /// Most gateways that a node remembers: those that follow events now, and as many whose streams ended recently.
 pub const GATEWAYS_MAX: usize = 2 * EVENT_STREAMS_MAX;
@@ -346,7 +346,7 @@ pub const WEBHOOK_DEADLINE_MS_CEILING: u64 = 60_000;
 
 /// The ledger follows a larger step of the members' clocks only after a while, or when an operator confirms it. Time sources do not
 /// correct by hours in normal operation, and machines are rarely paused for so long.
-pub const CLOCK_STEP_MAX: Duration = Duration::from_secs(3_600);
+pub const CLOCK_STEP_MAX: Duration = Duration::from_hours(1);
 
 /// The ledger accepts a larger clock step after a wait: this factor times the part of the step beyond `CLOCK_STEP_MAX`.
 /// For example, it accepts a step of 8 h after 21 h. This leaves time to correct the clocks.
@@ -358,7 +358,7 @@ pub const CLOCK_SLOWER: u32 = 10;
 
 /// The longest downtime of a cluster that the ledger accepts from the clocks alone. A machine without a time source may start
 /// decades ahead.
-pub const CLOCK_UNKNOWN_MAX: Duration = Duration::from_secs(366 * 86_400);
+pub const CLOCK_UNKNOWN_MAX: Duration = Duration::from_hours(366 * 24);
 
 /// Largest difference between the members' clocks and an operator's when the operator confirms them, ms.
 pub const CLOCK_CONFIRM_MS_MAX: u64 = 60_000;
@@ -431,7 +431,7 @@ pub const USAGE_FOLLOW_POLL: Duration = Duration::from_millis(200);
 /// Most reads of the record that run at the same time.
 pub const USAGE_READS_AT_ONCE: usize = 3;
 /// A caller that reads nothing of a stream or a report for this long does not get the rest.
-pub(crate) const USAGE_UNREAD: Duration = Duration::from_secs(60);
+pub(crate) const USAGE_UNREAD: Duration = Duration::from_mins(1);
 
 /// Most rows of the registry that one page looks at.
 pub(crate) const REGISTRY_PAGE_ROWS_MAX: usize = 1_000;

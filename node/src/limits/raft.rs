@@ -55,7 +55,7 @@ pub(crate) const ELECTION_ROUND_TRIPS: u32 = 2;
 pub(crate) const SLOW_LINK_PERCENT: u32 = 120;
 
 /// How long a node's status lists an election.
-pub(crate) const ELECTION_KEPT: Duration = Duration::from_secs(600);
+pub(crate) const ELECTION_KEPT: Duration = Duration::from_mins(10);
 
 /// Most elections in that list.
 pub(crate) const ELECTIONS_KEPT_MAX: usize = 32;
@@ -84,7 +84,7 @@ pub const HEALTH_POLL: Duration = Duration::from_secs(1);
 pub const HEALTH_CLOCK_MS: u64 = 10_000;
 
 /// Pause between two log lines about a trouble that lasts.
-pub const HEALTH_LOG_INTERVAL: Duration = Duration::from_secs(60);
+pub const HEALTH_LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// How long the leader delays the notice of a commit, in order to send it together with new entries. Followers apply
 /// the last entry of a burst this much later.
@@ -154,7 +154,7 @@ const _: () = assert!(EPOCHS_AHEAD >= 2);
 
 /// Longest time from the last block of a snapshot to the receiver's answer: enough to verify and restore some tens of
 /// millions of records.
-pub const SNAPSHOT_INSTALL_MAX: Duration = Duration::from_secs(120);
+pub const SNAPSHOT_INSTALL_MAX: Duration = Duration::from_mins(2);
 
 /// Deadline of ticks that the leader proposes. It tries again at the next check of the timers.
 pub const TICK_DEADLINE: Duration = Duration::from_secs(2);
@@ -176,7 +176,7 @@ pub const ACKNOWLEDGEMENTS_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a copy of a member's disk is reported after it was seen: longer than a service manager waits before it starts a
 /// process again.
-pub const COPY_REPORTED: Duration = Duration::from_secs(60);
+pub const COPY_REPORTED: Duration = Duration::from_mins(1);
 
 /// If two processes of one member were both seen within this time, one of them may run with a copy of the disk.
 pub const RUN_RECENT: Duration = Duration::from_secs(2);

@@ -397,6 +397,8 @@ impl Raft for Service {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[derive(Debug, thiserror::Error)]
@@ -421,10 +423,10 @@ mod tests {
             })
         };
         assert_eq!(check_sender(Some(2), super::envelope_sender(&from(2))), Ok(()));
-        assert!(matches!(
+        assert_matches!(
             check_sender(Some(2), super::envelope_sender(&from(3))),
             Err(PeerError::WrongIdentity(_))
-        ));
+        );
         // Without TLS there is no certificate. A message without a sender is refused later.
         assert_eq!(check_sender(None, super::envelope_sender(&from(3))), Ok(()));
         assert_eq!(check_sender(Some(2), None), Ok(()));

@@ -98,7 +98,7 @@ pub const HISTORY_RETAINED_PART_RECORDS: usize = 512;
 
 /// Shortest time between two such reads of the book. Under a high load the index keeps losing records, and one read costs
 /// as much CPU as a minute of normal writing.
-pub const HISTORY_RETAINED_INTERVAL: std::time::Duration = std::time::Duration::from_secs(120);
+pub const HISTORY_RETAINED_INTERVAL: std::time::Duration = std::time::Duration::from_mins(2);
 
 const _: () = assert!(HISTORY_RETAINED_RECORDS_MAX < 1 << 31);
 

@@ -1,5 +1,6 @@
 //! Labels at a node: who may say which, who sees what, and the service `Limits`.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_client::{Client, ErrorReason, Labels, Request};
@@ -154,13 +155,13 @@ async fn explain_names_the_source_of_each_amount_and_changes_nothing() {
         found,
         [("department", own, false), ("team", own, false), ("key", set, false), ("run", own, true)]
     );
-    assert!(matches!(before.decision, Some(v1::explain_response::Decision::Refused(_))));
+    assert_matches!(before.decision, Some(v1::explain_response::Decision::Refused(_)));
     assert_eq!(before.skipped.iter().map(|skipped| skipped.limit.as_str()).collect::<Vec<_>>(), ["project"]);
 
     admin.set_amount(&amount("run", &label("run", "r1"), 100)).await.unwrap();
     for _ in 0..2 {
         let after = admin.explain(&request).await.unwrap();
-        assert!(matches!(after.decision, Some(v1::explain_response::Decision::Admitted(_))));
+        assert_matches!(after.decision, Some(v1::explain_response::Decision::Admitted(_)));
         assert_eq!(after.limits[3].quota.as_ref().unwrap().remaining, Some(100));
     }
 }

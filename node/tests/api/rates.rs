@@ -144,7 +144,7 @@ async fn a_tenant_with_tiny_holds_gets_no_more_of_a_line_than_an_equal_one() {
     let work = async |tenant: &str, held: u64| {
         let mut own_turns = 0_u32;
         loop {
-            let request = Request::new(tenant, "shared").tokens(held).wait(Duration::from_secs(60));
+            let request = Request::new(tenant, "shared").tokens(held).wait(Duration::from_mins(1));
             let mut reservation = gateway.reserve(request).await.unwrap();
             reservation.start("op").await.unwrap();
             reservation.settle(tokens(100)).await.unwrap();

@@ -1,5 +1,6 @@
 //! Founding a cluster, proposing, reading, and handing leadership over.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -48,7 +49,7 @@ fn commands_of_one_proposal_have_consecutive_revisions_in_one_entry() {
         assert_eq!((answered.first_revision, answered.answers.len()), (1, 1024));
         let too_many: Vec<_> = (0..1025).map(mark).collect();
         let refused = node.propose(&too_many, soon(SOON)).await.unwrap_err();
-        assert!(matches!(refused, ProposeError::Invalid { .. }));
+        assert_matches!(refused, ProposeError::Invalid { .. });
         assert_eq!(converged(&sim).await, 1024);
     });
 }
@@ -141,7 +142,7 @@ fn a_follower_says_who_leads_and_nothing_has_happened() {
             other => panic!("{other:?}"),
         }
         let read = sim.node(follower).unwrap().read_barrier(soon(SOON)).await;
-        assert!(matches!(read, Err(ReadError::NotLeader(Some(at))) if at.node_id == leader));
+        assert_matches!(read, Err(ReadError::NotLeader(Some(at))) if at.node_id == leader);
         assert_eq!(converged(&sim).await, 0);
     });
 }
@@ -190,12 +191,12 @@ fn an_empty_directory_never_starts_by_itself() {
     run(8, async {
         let (mut sim, _) = three(8);
         let refused = sim.start(1, RaftStartMode::Normal).await.err().unwrap();
-        assert!(matches!(refused, StartError::Identity(_)), "{refused}");
+        assert_matches!(refused, StartError::Identity(_), "{refused}");
         assert!(refused.to_string().contains("--bootstrap"), "{refused}");
         let mut parts = sim.parts(1, sim.bootstrap());
         parts.node_id = 9;
         let refused = sim.start_with(1, parts).await.err().unwrap();
-        assert!(matches!(refused, StartError::NotAFounder(9)), "{refused}");
+        assert_matches!(refused, StartError::NotAFounder(9), "{refused}");
     });
 }
 

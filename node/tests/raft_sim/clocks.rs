@@ -1,5 +1,6 @@
 //! The guard that checks the leader's clock.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_ledger::{Answer, ReservationId};
@@ -14,7 +15,7 @@ use crate::epochs::{publish, reserve};
 use crate::harness::{SOON, Sim, converged, founded, put, put_acked, run, settled, soon};
 
 const HOUR_MS: i64 = 3_600_000;
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 /// One bad time source: all clocks have the same error.
 fn set_all(sim: &Sim, offset_ms: i64) {
@@ -49,7 +50,7 @@ fn a_leader_whose_clock_steps_stamps_nothing_and_hands_over() {
             sim.clock(leader).set_offset_ms(step_ms);
             // The leader reports the fault, or it has already handed leadership over.
             let refused = put(&sim, leader, 2).await.unwrap_err();
-            assert!(matches!(refused, ProposeError::Clock(_) | ProposeError::NotLeader(_)), "{refused}");
+            assert_matches!(refused, ProposeError::Clock(_) | ProposeError::NotLeader(_), "{refused}");
             sim.wait_for("another leads", SOON, |sim| sim.leader().is_some_and(|id| id != leader))
                 .await
                 .unwrap();
@@ -145,7 +146,7 @@ fn a_step_of_all_clocks_stops_neither_ids_nor_refill() {
             let node = sim.node(sim.leader().unwrap()).unwrap();
             let id = ReservationId::from_parts(node.now_ms(), u128::from(n));
             let answered = node.propose(&[reserve(id, 1, None)], soon(SOON)).await.unwrap();
-            assert!(matches!(answered.answers[..], [Answer::Reservation(_)]), "{answered:?}");
+            assert_matches!(answered.answers[..], [Answer::Reservation(_)], "{answered:?}");
             let now = book_ms(&sim, n).await;
             assert!((13_000..17_000).contains(&(now - before)), "{} ms passed in 15 s", now - before);
             before = now;

@@ -1,5 +1,6 @@
 //! Accounting epochs, from the leader's time zone data to the balances in the book, over restarts and days.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_ledger::command::{PublishPlan, Request, Reserve, Settle, Start};
@@ -58,7 +59,7 @@ pub async fn publish(sim: &Sim, limits: &str) {
     let command =
         PublishPlan { expected_generation: None, force: false, document: document.into(), plan, actor };
     let answer = ask(sim, Command::PublishPlan(command)).await;
-    assert!(matches!(answer, Answer::Published { changed: true, .. }), "{answer:?}");
+    assert_matches!(answer, Answer::Published { changed: true, .. });
 }
 
 pub fn reserve(id: ReservationId, tokens: u64, hold_ttl_ms: Option<u64>) -> Command {
@@ -96,7 +97,7 @@ async fn pass(sim: &Sim, to_ms: u64) {
         });
         now_ms(sim) >= to_ms && known == Some(true)
     };
-    sim.wait_for("a leader knows the bounds of that time", std::time::Duration::from_secs(120), there)
+    sim.wait_for("a leader knows the bounds of that time", std::time::Duration::from_mins(2), there)
         .await
         .unwrap();
 }

@@ -65,7 +65,7 @@ impl Wires {
 
     /// Stops the syncs of a node's disk: later writes do not become durable.
     pub fn stall_syncs(&self, node: u64) {
-        self.slow_syncs(node, Duration::from_secs(3_600));
+        self.slow_syncs(node, Duration::from_hours(1));
     }
 
     pub fn slow_syncs(&self, node: u64, takes: Duration) {

@@ -1,5 +1,6 @@
 //! Members that come and go, while leaders die and commands go on.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join;
@@ -323,7 +324,7 @@ fn a_learner_votes_when_an_operator_promotes_it() {
         let by_name = new_member(4, "name-of-4:1");
         assert!(!node.admit_member(admin.as_ref(), by_name, soon(SOON)).await.unwrap().changed);
         let unknown = node.grant_vote(9, soon(SOON)).await;
-        assert!(matches!(unknown, Err(MembershipError::NotFound(_))), "{unknown:?}");
+        assert_matches!(unknown, Err(MembershipError::NotFound(_)));
     });
 }
 

@@ -1,5 +1,6 @@
 //! Checks of identities in calls between members, and members whose book differs.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_ledger::Book;
@@ -53,12 +54,12 @@ fn peers_with_a_wrong_identity_are_refused_in_either_direction() {
         ];
         for (what, from, meant, group) in cases {
             let answer = ask(&sim, 1, &from, &meant, group).await;
-            assert!(matches!(answer, Err(PeerError::WrongIdentity(_))), "{what}: {answer:?}");
+            assert_matches!(answer, Err(PeerError::WrongIdentity(_)), "{what}: {answer:?}");
         }
         let identify =
             v1::IdentifyRequest { cluster_id: "elsewhere".into(), from: wire(&two), ..Default::default() };
         let answer = sim.node(1).unwrap().peer_server().identify(identify, WITHIN).await;
-        assert!(matches!(answer, Err(PeerError::WrongIdentity(_))));
+        assert_matches!(answer, Err(PeerError::WrongIdentity(_)));
     });
 }
 

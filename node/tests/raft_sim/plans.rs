@@ -1,5 +1,6 @@
 //! The epoch bounds that the leader adds for the calendars of a plan.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_ledger::command::PublishPlan;
@@ -43,7 +44,7 @@ fn the_entry_that_publishes_a_plan_brings_its_bounds_and_the_leader_extends_them
     run(1, async {
         let (sim, _, leader) = founded(1).await;
         let answered = publish(&sim, leader, "Asia/Tokyo").await.unwrap();
-        assert!(matches!(answered.answers[..], [Answer::Published { generation: 1, changed: true }]));
+        assert_matches!(answered.answers[..], [Answer::Published { generation: 1, changed: true }]);
         let known = known_until(&sim, leader).unwrap();
         assert!(known >= BEGIN_MS + DAY_MS, "this day and the next are covered");
         // Ten days pass on every clock, without any call.
@@ -56,7 +57,7 @@ fn the_entry_that_publishes_a_plan_brings_its_bounds_and_the_leader_extends_them
             let now_ms = sim.node(leader).unwrap().now_ms();
             now_ms > known && known_until(sim, leader).is_some_and(|until| until > now_ms + DAY_MS)
         };
-        sim.wait_for("the leader extends the bounds", std::time::Duration::from_secs(120), extended)
+        sim.wait_for("the leader extends the bounds", std::time::Duration::from_mins(2), extended)
             .await
             .unwrap();
         converged(&sim).await;

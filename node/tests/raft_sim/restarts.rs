@@ -1,5 +1,6 @@
 //! Power losses, quick restarts, erased disks, and nodes of other clusters.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_node::raft::{RaftStartMode, StartError};
@@ -95,7 +96,7 @@ fn a_wiped_disk_under_the_old_id_neither_starts_nor_votes() {
         sim.replace_disk(wiped, SimDisk::new());
         // A normal start fails.
         let refused = sim.start(wiped, RaftStartMode::Normal).await.err().unwrap();
-        assert!(matches!(refused, StartError::Identity(_)), "{refused}");
+        assert_matches!(refused, StartError::Identity(_), "{refused}");
         // A start that founds or joins a cluster finds the node's id on another disk, and fails with that reason.
         for mode in [
             sim.bootstrap(),
@@ -136,7 +137,7 @@ fn another_disks_data_under_a_members_id_does_not_start() {
         forged.create(&aside).unwrap();
         sim.disk(3).create("identity").unwrap().write_at(0, &aside.contents("identity").unwrap()).unwrap();
         let refused = sim.start(3, RaftStartMode::Normal).await.err().unwrap();
-        assert!(matches!(refused, StartError::OtherDisk { node_id: 3, .. }), "{refused}");
+        assert_matches!(refused, StartError::OtherDisk { node_id: 3, .. }, "{refused}");
     });
 }
 

@@ -1,5 +1,6 @@
 //! Clean stops: a leader first hands leadership over, and no node waits for stopped members. Times are virtual.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_node::propose::ProposeError;
@@ -49,10 +50,7 @@ fn a_planned_change_of_leader_delays_a_caller_by_less_than_50_ms() {
             let next = sim.node(leader).unwrap().transfer_leader(None).await.unwrap();
             // A caller that only knows the old leader.
             let told = put(&sim, leader, 2).await;
-            assert!(
-                matches!(&told, Err(ProposeError::NotLeader(Some(to))) if to.node_id == next),
-                "{told:?}"
-            );
+            assert_matches!(&told, Err(ProposeError::NotLeader(Some(to))) if to.node_id == next);
             put(&sim, next, 2).await.unwrap();
             let took = since(began);
             assert!(took < Duration::from_millis(50), "{took:?} with seed {seed}");

@@ -1,6 +1,7 @@
 //! Members of two releases in one cluster. Members of the earlier release are simulated: they only support the first rules
 //! version.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_ledger::command::{AdvanceWebhook, PublishPlan};
@@ -183,7 +184,7 @@ fn what_an_earlier_member_does_not_know_makes_no_books_differ_in_the_log_either(
         lead(&sim, 1).await;
         // An empty book has no rules version yet, so the leader does not check the first command.
         let answered = publish(&sim, 1, &newer(PLAN)).await.unwrap();
-        assert!(matches!(answered.answers[..], [Answer::Refused(Refusal::NeedsRules { in_force: 1, .. })]));
+        assert_matches!(answered.answers[..], [Answer::Refused(Refusal::NeedsRules { in_force: 1, .. })]);
         assert!(is_published(publish(&sim, 1, PLAN).await));
         assert_eq!(converged(&sim).await, 2);
         assert!(sim.nodes().all(|(_, node)| node.status().fatal.is_none()));

@@ -21,7 +21,7 @@ use openraft_rt_tokio::TokioInstant;
 use crate::gate::{Gate, GatedTransport};
 
 /// Longest wait. It is long because the machine may be busy. No test measures times.
-pub const SOON: Duration = Duration::from_secs(60);
+pub const SOON: Duration = Duration::from_mins(1);
 
 pub const CLUSTER_ID: &str = "smoke";
 

@@ -168,7 +168,7 @@ async fn a_transfer_that_does_not_move_is_given_up_and_begun_anew() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_after_a_snapshot_is_kept_while_a_member_gets_it() {
-    let patient = RaftSettings { snapshot_idle: Duration::from_secs(120), ..settings() };
+    let patient = RaftSettings { snapshot_idle: Duration::from_mins(2), ..settings() };
     let (mut cluster, leader, behind) = with_one_behind(patient).await;
     let gate = cluster.gate(leader).clone();
     gate.hold_after(HELD_AFTER);

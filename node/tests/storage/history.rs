@@ -1,5 +1,6 @@
 //! The history index: its answers, its limits, and failures of sled.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -80,7 +81,7 @@ fn tell_from_391(take: TakeRetained<'_>) -> Result<(), HistoryError> {
 
 /// Waits until the index has all records up to a revision.
 fn wait(reader: &HistoryReader, revision: u64) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     loop {
         let state = reader.reservation([255; 16]);
         match &state {
@@ -95,7 +96,7 @@ fn wait(reader: &HistoryReader, revision: u64) {
 
 /// Waits until the index is complete from a revision on.
 fn wait_complete(reader: &HistoryReader, from_revision: u64, context: &str) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     loop {
         let state = reader.reservation([255; 16]);
         if state.as_ref().is_ok_and(|page| page.complete_from_revision == from_revision) {
@@ -143,7 +144,7 @@ fn what_ended_is_found_by_id_and_by_tenant_and_survives_a_restart() {
                 offer(&running.feed, batch(index));
             }
         } else {
-            assert!(matches!(running.reader.reservation(id(1)), Err(HistoryError::Unavailable(_))));
+            assert_matches!(running.reader.reservation(id(1)), Err(HistoryError::Unavailable(_)));
             return;
         }
     }
@@ -230,7 +231,7 @@ fn a_full_queue_drops_and_never_waits() {
     let left_out = running.reader.left_out();
     assert!(left_out > 0);
     // The range that the index reports as complete must be complete.
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     let mut next = offered + 1;
     loop {
         offer(&running.feed, batch(next));
@@ -378,7 +379,7 @@ fn a_rebuild_that_was_cut_off_claims_nothing_and_is_made_good() {
     let (refill_requests, tell) = counted(cut_off);
     let running = start_telling(dir.path(), HistoryConfig::default(), tell);
     running.feed.start_after(210);
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     while running.reader.reservation(id(404)).map_or(0, |page| page.records.len()) == 0 {
         assert!(Instant::now() < deadline, "the first part was not taken");
         std::thread::yield_now();

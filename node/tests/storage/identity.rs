@@ -1,5 +1,7 @@
 //! The identity file and the lock of a data directory.
 
+use std::assert_matches;
+
 use holdfast_node::storage::{DirectoryLock, Disk, DiskId, Identity, IdentityError, LockError, RealDisk};
 use holdfast_node::testing::sim_disk::{Loss, SimDisk};
 
@@ -13,7 +15,7 @@ fn it_is_written_once_and_checked() {
     assert_eq!(Identity::load_expected(&disk, "prod", 3).unwrap(), None);
     identity().create(&disk).unwrap();
     assert_eq!(Identity::load_expected(&disk, "prod", 3).unwrap(), Some(identity()));
-    assert!(matches!(identity().create(&disk), Err(IdentityError::Exists(found)) if found == identity()));
+    assert_matches!(identity().create(&disk), Err(IdentityError::Exists(found)) if found == identity());
 
     let error = Identity::load_expected(&disk, "test", 3).unwrap_err().to_string();
     assert!(error.contains("\"prod\"") && error.contains("\"test\""), "{error}");
@@ -31,7 +33,7 @@ fn data_without_an_identity_is_never_adopted() {
     assert_eq!(Identity::load(&disk).unwrap(), None);
     disk.create_dir("log").unwrap();
     for result in [Identity::load(&disk).map(|_| ()), identity().create(&disk)] {
-        assert!(matches!(result, Err(IdentityError::NotEmpty { found }) if found == "log"));
+        assert_matches!(result, Err(IdentityError::NotEmpty { found }) if found == "log");
     }
 }
 
@@ -42,7 +44,7 @@ fn the_cluster_id_has_a_bound() {
         assert_eq!(identity.create(&SimDisk::new()).is_ok(), fits, "{length}");
     }
     let lines = Identity { cluster_id: "a\nnode 9".into(), ..identity() };
-    assert!(matches!(lines.create(&SimDisk::new()), Err(IdentityError::ClusterId)));
+    assert_matches!(lines.create(&SimDisk::new()), Err(IdentityError::ClusterId));
 }
 
 #[test]
@@ -69,14 +71,14 @@ fn damage_and_newer_formats_are_refused() {
     let bytes = disk.contents("identity").unwrap();
     for at in 0..bytes.len() as u64 {
         assert!(disk.flip_bit("identity", at, (at % 8) as u8));
-        assert!(matches!(Identity::load(&disk), Err(IdentityError::Damaged { .. })), "byte {at}");
+        assert_matches!(Identity::load(&disk), Err(IdentityError::Damaged { .. }), "byte {at}");
         assert!(disk.flip_bit("identity", at, (at % 8) as u8));
     }
     for size in 0..bytes.len() as u64 {
         let disk = SimDisk::new();
         identity().create(&disk).unwrap();
         assert!(disk.cut("identity", size));
-        assert!(matches!(Identity::load(&disk), Err(IdentityError::Damaged { .. })), "cut to {size}");
+        assert_matches!(Identity::load(&disk), Err(IdentityError::Damaged { .. }), "cut to {size}");
     }
     disk.edit("identity", |file| {
         let body = b"holdfast identity 2\nwhatever comes\n";
@@ -121,7 +123,7 @@ fn a_directory_is_locked_for_one() {
     let path = dir.path().join("data");
     let lock = DirectoryLock::acquire(&path).unwrap();
     let error = DirectoryLock::acquire(&path).unwrap_err();
-    assert!(matches!(error, LockError::InUse { .. }));
+    assert_matches!(error, LockError::InUse { .. });
     assert!(error.to_string().contains(&format!("process {}", std::process::id())), "{error}");
     assert_eq!(Identity::load(&RealDisk::new(&path).unwrap()).unwrap(), None, "the lock's file is not data");
     drop(lock);

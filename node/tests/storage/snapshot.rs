@@ -1,5 +1,6 @@
 //! Snapshot files and their directory: damaged files are refused, and the newest two are kept.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -102,7 +103,7 @@ fn a_file_without_a_name_has_the_same_bytes_and_leaves_nothing() {
 fn oversize_records_are_refused() {
     let store = open(&SimDisk::new());
     let mut writer = store.create(meta(1)).unwrap();
-    assert!(matches!(writer.push(&vec![0; (16 << 20) + 1]), Err(SnapshotError::Invalid { .. })));
+    assert_matches!(writer.push(&vec![0; (16 << 20) + 1]), Err(SnapshotError::Invalid { .. }));
 }
 
 fn small() -> (SimDisk, SnapshotStore, SnapshotFile) {
@@ -296,6 +297,6 @@ fn a_failed_sync_names_nothing() {
     let store = open(&disk);
     let writer = store.create(meta(1)).unwrap();
     disk.fail_next_sync();
-    assert!(matches!(writer.finish(), Err(SnapshotError::Io(_))));
+    assert_matches!(writer.finish(), Err(SnapshotError::Io(_)));
     assert_eq!(store.names().unwrap().len(), 0);
 }

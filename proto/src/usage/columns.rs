@@ -425,7 +425,7 @@ impl Field {
         if let Some(column) = COLUMNS.iter().chain(FILTER_COLUMNS).find(|column| column.name == name) {
             return Ok(Field::Column(column));
         }
-        let label = name.strip_prefix("label:").unwrap_or(name);
+        let label = name.trim_prefix("label:");
         check_name(label)
             .map_err(|error| FieldError::new(field, format!("is neither a column nor a label: {error}")))?;
         Ok(Field::Label(label.to_owned()))

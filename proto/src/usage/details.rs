@@ -62,8 +62,7 @@ fn texts(wire: &mut v1::UsageDetails) -> impl Iterator<Item = (&'static str, &mu
 pub fn details(mut wire: v1::UsageDetails) -> Details {
     for (_, text) in texts(&mut wire) {
         text.retain(|letter| !letter.is_control());
-        let end = (0..=text.len().min(TEXT_BYTES_MAX)).rev().find(|end| text.is_char_boundary(*end));
-        text.truncate(end.unwrap_or(0));
+        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     }
     // Keep only known token classes, and only the first item of each.
     let mut unused = CLASSES.to_vec();

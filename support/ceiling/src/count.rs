@@ -254,6 +254,7 @@ impl From<Full> for Failure {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::assert_matches;
     use std::pin::pin;
     use std::task::{Context, Poll, Waker};
 
@@ -298,7 +299,7 @@ mod tests {
         for _ in 0..10 {
             assert_eq!(pin!(large.grow(10)).poll(context), Poll::Ready(Ok(())));
         }
-        assert!(matches!(pin!(ceiling.nothing(Some(&acme)).grow(1)).poll(context), Poll::Ready(Err(_))));
+        assert_matches!(pin!(ceiling.nothing(Some(&acme)).grow(1)).poll(context), Poll::Ready(Err(_)));
         let mut other = ceiling.nothing(Some(&tenant("beta")));
         let mut waiting = pin!(other.grow(1));
         assert!(waiting.as_mut().poll(context).is_pending());

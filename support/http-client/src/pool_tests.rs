@@ -1,6 +1,8 @@
 //! The pool against a server on a real socket, whose bytes each test writes.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
+
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::join;
@@ -70,7 +72,7 @@ async fn a_request_that_may_have_arrived_is_not_sent_again() {
     let (mut stream, _) = join!(accept(&listener, WHOLE), get(&pool));
     drop(listener);
     let (_, answer) = join!(async move { reply(&mut stream, "").await }, get(&pool));
-    assert!(matches!(answer, Err(SendError::Lost(_))), "{answer:?}");
+    assert_matches!(answer, Err(SendError::Lost(_)));
 }
 
 #[tokio::test]

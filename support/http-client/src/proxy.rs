@@ -87,8 +87,7 @@ fn is_exempt(server: &Uri, list: &str) -> bool {
         if entry == "*" {
             return true;
         }
-        let host =
-            if entry.parse::<IpAddr>().is_ok() { entry } else { entry.strip_suffix(&port).unwrap_or(entry) };
+        let host = if entry.parse::<IpAddr>().is_ok() { entry } else { entry.trim_suffix(&port) };
         hosts.push(host.trim_start_matches('*').trim_matches(['[', ']']));
     }
     // Ask a matcher with a placeholder proxy. If it does not use that proxy, the list has the server.

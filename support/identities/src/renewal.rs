@@ -20,13 +20,13 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The bounds of the pause after a failure. Two renewals are also at least the minimum apart.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_mins(1);
 
 /// The longest pause after a success.
-const PAUSE_MAX: Duration = Duration::from_secs(12 * 3_600);
+const PAUSE_MAX: Duration = Duration::from_hours(12);
 
 /// Requests can cause one renewal in this time.
-const EARLY_RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+const EARLY_RENEWAL_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Running requests may still have an earlier credential, and a provider may repeat it in an error.
 const CREDENTIALS_KEPT: usize = 3;

@@ -9,10 +9,10 @@ pub const TOKEN_BYTES_MAX: usize = 12 << 10;
 pub const TOKENS_CACHED_MAX: usize = 20_000;
 
 /// How far the provider's clock may be ahead, for the time at which a token begins.
-pub const CLOCK_LEEWAY: Duration = Duration::from_secs(60);
+pub const CLOCK_LEEWAY: Duration = Duration::from_mins(1);
 
 /// How often the keys are read. So a key that the provider has withdrawn counts this long at most.
-pub const KEYS_INTERVAL: Duration = Duration::from_secs(300);
+pub const KEYS_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The pause after the keys could not be read. Also the least time between two reads that tokens with unknown keys cause: anybody
 /// can send such tokens.
@@ -34,7 +34,7 @@ pub const ANSWER_BYTES_MAX: usize = 1 << 20;
 pub const REDEEMING_MAX: usize = 64;
 
 /// The log has one line in this time for each person whose tokens are refused.
-pub const REFUSAL_NOTICE_PAUSE: Duration = Duration::from_secs(60);
+pub const REFUSAL_NOTICE_PAUSE: Duration = Duration::from_mins(1);
 
 /// Most people whose last such line is remembered.
 pub const REFUSED_PEOPLE_MAX: usize = 1_024;

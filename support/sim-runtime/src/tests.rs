@@ -52,7 +52,7 @@ fn one_seed_gives_one_history() {
 fn time_jumps_exactly_and_a_dropped_timer_does_not_fire() {
     SimRuntime::with_seed(0).block_on(async {
         let began = SimInstant::now();
-        let pause = Duration::from_secs(3600) + Duration::from_nanos(1);
+        let pause = Duration::from_hours(1) + Duration::from_nanos(1);
         assert_eq!(SimRuntime::timeout(Duration::MAX, SimRuntime::sleep(pause)).await, Ok(()));
         assert_eq!(began.elapsed(), pause);
         assert!(Executor::current().clock.lock().advance().is_empty());

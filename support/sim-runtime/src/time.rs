@@ -17,7 +17,7 @@ pub struct SimInstant(Duration);
 
 impl SimInstant {
     /// The clock does not begin at zero, so that an age can be subtracted from any time.
-    const START: SimInstant = SimInstant(Duration::from_secs(365 * 24 * 3600));
+    const START: SimInstant = SimInstant(Duration::from_hours(365 * 24));
 
     pub(crate) fn saturating_add(self, duration: Duration) -> SimInstant {
         SimInstant(self.0.saturating_add(duration))

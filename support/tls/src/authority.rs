@@ -23,7 +23,7 @@ use folder::{encode_pem, lock, read_certificate, read_key, read_or_create_key, w
 pub use revoke::Revoked;
 
 /// The allowed clock skew. Certificates are backdated by this much.
-const CLOCKS_DIFFER: Duration = Duration::from_secs(300);
+const CLOCKS_DIFFER: Duration = Duration::from_mins(5);
 
 /// The name of the authority's files.
 const AUTHORITY: &str = "ca";

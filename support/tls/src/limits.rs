@@ -16,10 +16,10 @@ pub const FILE_BYTES_MAX: u64 = 1 << 20;
 pub const LIST_BYTES_MAX: u64 = 16 << 20;
 
 /// The log and the status report a certificate this long before it expires.
-pub const END_NOTICE: Duration = Duration::from_secs(30 * 86_400);
+pub const END_NOTICE: Duration = Duration::from_hours(30 * 24);
 
 /// Pause between two equal log lines about what operators have to do, such as to renew a certificate.
-pub const END_NOTICE_INTERVAL: Duration = Duration::from_secs(86_400);
+pub const END_NOTICE_INTERVAL: Duration = Duration::from_hours(24);
 
 /// Pause after a failure to accept a connection (no file descriptor is free), to avoid a busy loop.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -35,4 +35,4 @@ pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const LOOKUP_WAIT: Duration = Duration::from_millis(100);
 
 /// A name is forgotten if nobody has asked for it in this time.
-pub(crate) const NAME_KEPT: Duration = Duration::from_secs(3_600);
+pub(crate) const NAME_KEPT: Duration = Duration::from_hours(1);

@@ -32,7 +32,7 @@ use crate::task::task;
 /// The longest wait for a connection, unless the URL has `connect_timeout`.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// The longest transaction. After it, the database counts as gone.
-const TRANSACTION_MAX: Duration = Duration::from_secs(60);
+const TRANSACTION_MAX: Duration = Duration::from_mins(1);
 /// The first pause before a retry. Each further pause is twice as long, up to the maximum.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(8);

@@ -1,6 +1,5 @@
 //! Implements the TLS traits of `tokio_postgres` with `holdfast_tls`.
 
-use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -23,9 +22,9 @@ pub struct Stream(Secured);
 impl MakeTlsConnect<Socket> for Connector {
     type Stream = Stream;
     type TlsConnect = HostConnector;
-    type Error = Infallible;
+    type Error = !;
 
-    fn make_tls_connect(&mut self, host: &str) -> Result<HostConnector, Infallible> {
+    fn make_tls_connect(&mut self, host: &str) -> Result<HostConnector, !> {
         Ok(HostConnector(self.0.clone(), host.to_owned()))
     }
 }

@@ -13,7 +13,7 @@ pub const RECONCILE_INTERVAL: Duration = Duration::from_secs(2);
 pub const RECONCILE_AT_ONCE_MAX: usize = 64;
 
 /// Longest pause between two attempts to end an operation whose usage is not known.
-pub const UNKNOWN_RETRY_MAX: Duration = Duration::from_secs(60);
+pub const UNKNOWN_RETRY_MAX: Duration = Duration::from_mins(1);
 
 /// The interval at which the gateway looks whether the members have changed, or asks those that it remembers.
 pub const MEMBERS_ROUND: Duration = Duration::from_secs(1);
@@ -83,7 +83,7 @@ pub const EVENTS_PAUSE: Duration = Duration::from_millis(500);
 pub const POLICY_CHECK: Duration = Duration::from_secs(30);
 
 /// How often the gateway reads all freezes, in case that it has missed an event.
-pub(crate) const FREEZES_CHECK: Duration = Duration::from_secs(5 * 60);
+pub(crate) const FREEZES_CHECK: Duration = Duration::from_mins(5);
 
 /// Idempotency keys that a process remembers for outages. At about 400 bytes each this is 40 MB.
 pub(crate) const USED_KEYS_MAX: u64 = 100_000;
@@ -111,7 +111,7 @@ pub(crate) const SHARDS_GIVEN_UP_MAX: usize = 16_384;
 pub(crate) const SHARD_REPORTS_MAX: usize = 10_000;
 
 /// The pause between two warnings of requests that state no money.
-pub(crate) const MONEY_WARNING_PAUSE: Duration = Duration::from_secs(60);
+pub(crate) const MONEY_WARNING_PAUSE: Duration = Duration::from_mins(1);
 
 /// Changed tenants whose records are read one by one. If there are more, the gateway reads all records.
 pub const TENANTS_CHANGED_MAX: usize = 10_000;
@@ -127,7 +127,7 @@ pub const PRICES_CACHED_MAX: usize = 1_000;
 pub const RESERVATIONS_KNOWN_MAX: usize = 100_000;
 
 /// How long an answer is kept for repeated requests. By default the ledger remembers the reservation for the same time.
-pub const REPLAY_TTL: Duration = Duration::from_secs(15 * 60);
+pub const REPLAY_TTL: Duration = Duration::from_mins(15);
 
 /// How long one attempt to book a report may take, if no caller waits for it. An election takes up to 2.3 s.
 pub const REPORT_DEADLINE: Duration = Duration::from_secs(3);
@@ -194,7 +194,7 @@ pub const TRAFFIC_LAST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause between two traffic reports while the active rules version does not support reports. So the gateway begins to report
 /// at most this long after `holdfast upgrade finish`.
-pub const TRAFFIC_UNSUPPORTED_PAUSE: Duration = Duration::from_secs(5 * 60);
+pub const TRAFFIC_UNSUPPORTED_PAUSE: Duration = Duration::from_mins(5);
 
 /// The pause before a probe of the ledger. It is shorter during an outage if `ledger.breaker_ms` is.
 pub(crate) const PROBE_PAUSE: Duration = Duration::from_secs(1);

@@ -1,6 +1,5 @@
 //! Serves gRPC on a pipe. On the wire, each call is a stream of messages in both directions, so one handler takes all calls.
 
-use std::convert::Infallible;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -34,7 +33,7 @@ impl InProcessMember for MemoryLedger {
         // Two pipes, so that the task between them can cut the connection.
         let (of_client, mut to_client) = duplex(PIPE_BYTES);
         let (of_server, mut to_server) = duplex(PIPE_BYTES);
-        let incoming = stream::iter([Ok::<_, Infallible>(of_server)]).chain(stream::pending());
+        let incoming = stream::iter([Ok::<_, !>(of_server)]).chain(stream::pending());
         let serving = Server::builder().serve_with_incoming(self.clone(), incoming);
         let task = tokio::spawn(async move {
             tokio::select! {
@@ -54,10 +53,10 @@ impl InProcessMember for MemoryLedger {
 
 impl Service<http::Request<Body>> for MemoryLedger {
     type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+    type Error = !;
+    type Future = BoxFuture<'static, Result<Self::Response, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

@@ -65,10 +65,10 @@ impl Body {
             }
             let Some(text) = text_of(written) else { return };
             let Ok(Some(value)) = change(&text).map_err(|first| error = Some(first)) else { return };
-            let start = written.as_ptr().addr() - whole.as_ptr().addr();
-            changed.push_str(&whole[copied..start]);
+            let Some(range) = whole.substr_range(written) else { return };
+            changed.push_str(&whole[copied..range.start]);
             changed.push_str(&value.to_string());
-            copied = start + written.len();
+            copied = range.end;
         });
         error.map_or_else(|| Ok((copied > 0).then(|| changed + &whole[copied..])), Err)
     }

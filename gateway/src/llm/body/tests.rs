@@ -1,4 +1,6 @@
 #![allow(clippy::unwrap_used)]
+use std::assert_matches;
+
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -60,7 +62,7 @@ fn a_body_has_so_many_fields() {
 #[test]
 fn only_objects_are_bodies() {
     for text in ["", "[]", "{\"a\":1", "\"a\"", "{\"a\":1} x"] {
-        assert!(matches!(Body::parse(text.as_bytes()), Err(BodyError::NotAnObject(_))), "{text}");
+        assert_matches!(Body::parse(text.as_bytes()), Err(BodyError::NotAnObject(_)), "{text}");
     }
 }
 

@@ -3,7 +3,6 @@
 //! The gateway reads the parts and writes them again, with a boundary of its own. So the upstream gets what the gateway has read,
 //! also if its parser would understand the caller's bytes in another way.
 
-use std::convert::Infallible;
 use std::future::ready;
 
 use axum::http::header::CONTENT_TYPE;
@@ -173,7 +172,7 @@ fn breaks_header(letter: char) -> bool {
 
 async fn parts_of(content_type_header: &str, body: Bytes) -> Result<Vec<Part>, String> {
     let boundary = multer::parse_boundary(content_type_header).map_err(|error| error.to_string())?;
-    let mut reader = multer::Multipart::new(stream::once(ready(Ok::<_, Infallible>(body))), boundary);
+    let mut reader = multer::Multipart::new(stream::once(ready(Ok::<_, !>(body))), boundary);
     let mut parts = Vec::new();
     while let Some(field) = reader.next_field().await.map_err(|error| error.to_string())? {
         let is_name_character = |letter: char| letter.is_ascii_alphanumeric() || "_-.[]".contains(letter);

@@ -3,7 +3,6 @@
 //!
 //! The tenant's reservation cannot do this job: the upstream and the model may change after it, and a provider weighs tokens its own way.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::operations::RunningOperation;
@@ -50,7 +49,7 @@ pub(crate) struct QuotaHold {
     running: Option<Box<RunningOperation>>,
     tokens: TokenHold,
     ending: OperationEnd,
-    _renewal: AbortOnDropHandle<Infallible>,
+    _renewal: AbortOnDropHandle<!>,
 }
 
 /// The limits of the plan on a candidate.

@@ -3,8 +3,6 @@
 //! If the attempts at a model have cost nothing, its reservation ends before the next one begins. Otherwise it stays
 //! open as the payer, and holds only what it may pay. It becomes free when another model answers, and pays if none does.
 
-use std::convert::Infallible;
-
 use holdfast_client::Unit;
 use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
@@ -26,7 +24,7 @@ pub(super) struct KeptRound {
     pub(super) round: Box<Round>,
     pub(super) booking: Booking,
     /// Renews the usage deadline of an open reservation.
-    renewal: Option<AbortOnDropHandle<Infallible>>,
+    renewal: Option<AbortOnDropHandle<!>>,
     /// Whether its hold is no more than its charge.
     is_lowered: bool,
 }

@@ -1,7 +1,6 @@
 //! The state of a request under one started reservation, and how that reservation is kept and ended.
 
 use std::borrow::Cow;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use holdfast_client::Turn;
@@ -158,7 +157,7 @@ impl Round {
 pub(super) fn keep_running<'a>(
     services: &Arc<Services>,
     execution: &'a Execution,
-) -> impl Future<Output = Infallible> + use<'a> {
+) -> impl Future<Output = !> + use<'a> {
     services.metrics.running.inc();
     let count = RunningCount(Arc::clone(services));
     async move {

@@ -71,7 +71,7 @@ fn usual_path(azure_path: &str, rules: &[PathRule]) -> Option<(String, Option<De
     let has_rule =
         |path: &str| rules.iter().any(|rule| rule.covers(path)) || find_creating_rule(path, rules).is_some();
     let Some(named) = rest.strip_prefix("deployments/") else {
-        let path = format!("/v1/{}", rest.strip_prefix("v1/").unwrap_or(rest));
+        let path = format!("/v1/{}", rest.trim_prefix("v1/"));
         return has_rule(&path).then_some((path, None));
     };
     named.match_indices('/').take(NAME_SEGMENTS_MAX).find_map(|(end, _)| {

@@ -80,7 +80,7 @@ pub(crate) fn is_plain(path: &str) -> bool {
         times += 1;
         path = Cow::Owned(decoded);
     }
-    let mut segments = path.strip_prefix('/').unwrap_or(&path).split(['/', '\\']).peekable();
+    let mut segments = path.trim_prefix('/').split(['/', '\\']).peekable();
     while let Some(segment) = segments.next() {
         let is_last = segments.peek().is_none();
         if matches!(segment, "." | "..") || (segment.is_empty() && !is_last) || segment.contains('\0') {

@@ -8,7 +8,6 @@ pub(super) mod readers;
 mod refusal_log;
 pub(super) mod replays;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::http::HeaderName;
@@ -112,7 +111,7 @@ impl Services {
         &self,
         running: &RunningOperation,
         deadline_ms_max: Option<u64>,
-    ) -> AbortOnDropHandle<Infallible> {
+    ) -> AbortOnDropHandle<!> {
         let id = running.id();
         let deadline_ms = running.usage_deadline_ms().min(deadline_ms_max.unwrap_or(u64::MAX));
         let operations = Arc::clone(&self.operations);

@@ -2,7 +2,6 @@
 //!
 //! A provider writes only so fast, and stops when the stream ends. The hold would bill an agent for a maximum that it almost never uses.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use holdfast_proto::ledger::{Amounts, Unit};
@@ -12,7 +11,7 @@ use super::tally::UsageTally;
 use crate::llm::AnswerNames;
 use crate::proxy::request::parsed::ParsedRequest;
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 /// The charge of one attempt.
 pub(crate) struct StreamCharge {
@@ -56,7 +55,7 @@ impl StreamCharge {
     }
 
     /// Passes the charge to `write` whenever another minute begins, until the future is dropped.
-    pub(crate) async fn write_each_minute<F: Future>(&self, write: impl Fn(Amounts) -> F) -> Infallible {
+    pub(crate) async fn write_each_minute<F: Future>(&self, write: impl Fn(Amounts) -> F) -> ! {
         loop {
             sleep_until(self.began + MINUTE * self.count_minutes()).await;
             write(self.compute()).await;

@@ -16,9 +16,9 @@ use crate::case::setup::{Limit, OnUnavailable, Scope};
 use crate::history::DoneAct;
 
 // The bounds in "When a change applies" of docs/reference/forwarding.md.
-const PLAN_KNOWN_WITHIN: Duration = Duration::from_secs(60);
+const PLAN_KNOWN_WITHIN: Duration = Duration::from_mins(1);
 const KEY_KNOWN_WITHIN: Duration = Duration::from_secs(30);
-const FREEZE_KNOWN_WITHIN: Duration = Duration::from_secs(5 * 60);
+const FREEZE_KNOWN_WITHIN: Duration = Duration::from_mins(5);
 
 impl World {
     pub(super) async fn wait_for_first_plan(&self) {
@@ -72,7 +72,7 @@ impl World {
                 self.administer(Method::PUT, "amounts", &body).await?;
             }
             Act::Boost { limit, caller, amount } => {
-                let until = (jiff::Timestamp::now() + Duration::from_secs(3_600)).to_string();
+                let until = (jiff::Timestamp::now() + Duration::from_hours(1)).to_string();
                 let subject = describe_subject(limit, caller);
                 let body = json!({"id": id, "subject": subject, "boost": amount, "until": until, "reason": "a test"});
                 self.administer(Method::POST, "adjustments", &body).await?;

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use crate::case::documents::BUDGET_DAYS;
 
 /// How long the test waits for something that a healthy product does at once.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const PATIENCE: Duration = Duration::from_mins(1);
 
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 

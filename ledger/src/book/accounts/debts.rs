@@ -121,6 +121,8 @@ impl Book {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use std::assert_matches;
+
     use super::*;
     use crate::Answer;
     use crate::book::tests::crowd::{Crowd, plan_with, settle, start, without};
@@ -170,7 +172,7 @@ mod tests {
         let (plan, publish) = without("user-tokens");
         let losses = crowd.book.losses(&plan);
         assert_eq!(losses.iter().map(|loss| loss.debt).collect::<Vec<_>>(), [debt]);
-        assert!(matches!(&crowd.apply(&[publish])[..], [Answer::Refused(_)]));
+        assert_matches!(&crowd.apply(&[publish])[..], [Answer::Refused(_)]);
 
         let roll_back = RollBack { to: 1, expected_generation: None, actor: "test".parse().unwrap() };
         crowd.done(&[Command::RollBack(roll_back)]);

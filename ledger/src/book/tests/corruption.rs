@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -358,14 +359,14 @@ fn records_that_make_no_book_are_refused() {
     assert_eq!(error(Vec::new()), RestoreError::Header);
     assert_eq!(error(records().skip(1).collect()), RestoreError::Header);
     let short: Vec<_> = records().take(3).collect();
-    assert!(matches!(error(short), RestoreError::Records { .. }));
+    assert_matches!(error(short), RestoreError::Records { .. });
     let no_lineages = records().filter(|record| !matches!(record, Record::Lineage(..))).collect();
-    assert!(matches!(error(no_lineages), RestoreError::Dangling(_)));
+    assert_matches!(error(no_lineages), RestoreError::Dangling(_));
     let twice = records().flat_map(|record| match record {
         Record::Lineage(..) => vec![record.clone(), record],
         _ => vec![record],
     });
-    assert!(matches!(error(twice.collect()), RestoreError::Duplicate(_)));
+    assert_matches!(error(twice.collect()), RestoreError::Duplicate(_));
     let changed = records().map(|record| match record {
         Record::Lineage(row_index, mut row) => {
             row.current.columns.spent += 1;
@@ -373,7 +374,7 @@ fn records_that_make_no_book_are_refused() {
         }
         other => other,
     });
-    assert!(matches!(error(changed.collect()), RestoreError::Digest { .. }));
+    assert_matches!(error(changed.collect()), RestoreError::Digest { .. });
     let newer = records().map(|record| match record {
         Record::Header(mut header) => {
             header.rules_version = 99;
@@ -438,7 +439,7 @@ fn old_generations_are_dropped_but_not_those_in_use() {
             plan: Arc::new(Plan::parse(&changed).unwrap()),
             actor: "test".parse().unwrap(),
         });
-        assert!(matches!(entry(&mut book, NOW_MS, publish), crate::Answer::Published { changed: true, .. }));
+        assert_matches!(entry(&mut book, NOW_MS, publish), crate::Answer::Published { changed: true, .. });
     }
     assert!(book.plans().count() <= PLANS_KEPT_MAX + 1, "{} plans are kept", book.plans().count());
     assert_eq!(book.plans().next().unwrap().generation, 1, "the plan of the open reservation is gone");
@@ -452,7 +453,7 @@ fn old_generations_are_dropped_but_not_those_in_use() {
             expected_generation: None,
             actor: "test".parse().unwrap(),
         });
-        assert!(matches!(entry(&mut book, NOW_MS, set), crate::Answer::Published { changed: true, .. }));
+        assert_matches!(entry(&mut book, NOW_MS, set), crate::Answer::Published { changed: true, .. });
     }
     assert_eq!(book.generations.tenants.count, 1);
     let report = book.audit();
@@ -460,9 +461,9 @@ fn old_generations_are_dropped_but_not_those_in_use() {
     let restored = Book::restore(book.snapshot().records()).unwrap();
     assert_eq!(restored.digest(), book.digest());
     // The first reservation still holds 40 of 51.
-    assert!(matches!(entry(&mut book, NOW_MS, reserve(2, 12)), crate::Answer::Refused(_)));
-    assert!(matches!(entry(&mut book, NOW_MS, reserve(3, 11)), crate::Answer::Reservation(_)));
-    assert!(matches!(entry(&mut book, NOW_MS, release(1)), crate::Answer::Reservation(_)));
+    assert_matches!(entry(&mut book, NOW_MS, reserve(2, 12)), crate::Answer::Refused(_));
+    assert_matches!(entry(&mut book, NOW_MS, reserve(3, 11)), crate::Answer::Reservation(_));
+    assert_matches!(entry(&mut book, NOW_MS, release(1)), crate::Answer::Reservation(_));
 }
 
 /// The plan with a total that rolls over each day.
@@ -494,7 +495,7 @@ fn publish_at(book: &mut Book, stamp_ms: u64, document: &str) {
     let header =
         EntryHeader { index: book.applied().0 + 1, term: 1, stamp_ms, epoch_bounds, rules_version: None };
     let answer = book.apply_entry(&header, &[publish]).remove(0);
-    assert!(matches!(answer, crate::Answer::Published { changed: true, .. }), "{answer:?}");
+    assert_matches!(answer, crate::Answer::Published { changed: true, .. });
 }
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -512,7 +513,7 @@ fn bounds_that_nothing_can_need_are_pruned() {
             used.id = id;
             let at_ms = book.clock_ms();
             let answer = entry(&mut book, at_ms, Command::Reserve(used));
-            assert!(matches!(answer, crate::Answer::Reservation(_)), "{answer:?}");
+            assert_matches!(answer, crate::Answer::Reservation(_));
         }
         let before = [of(&book, "acme"), of(&book, "never")];
         let held_before = book.calendars.rows.values().map(|bounds| bounds.len()).max();
@@ -555,7 +556,7 @@ fn a_lineage_gets_the_terms_of_a_plan_although_its_record_was_dropped() {
     let mut book = Book::new();
     publish_at(&mut book, NOW_MS, &document(900));
     entry(&mut book, NOW_MS, set("acme", Some(50)));
-    assert!(matches!(entry(&mut book, NOW_MS, reserve(1, 40)), crate::Answer::Reservation(_)));
+    assert_matches!(entry(&mut book, NOW_MS, reserve(1, 40)), crate::Answer::Reservation(_));
     entry(&mut book, NOW_MS, set("acme", None));
     let later_ms = NOW_MS + 10 * DAY_MS;
     for round in 0..=TENANT_VERSIONS_KEPT_MAX as u64 + 1 {
@@ -569,7 +570,7 @@ fn a_lineage_gets_the_terms_of_a_plan_although_its_record_was_dropped() {
     let Command::Reserve(mut used) = reserve(2, 90) else { unreachable!() };
     used.id = ReservationId::from_parts(later_ms, 2);
     let answer = entry(&mut book, later_ms, Command::Reserve(used));
-    assert!(matches!(answer, crate::Answer::Reservation(_)), "{answer:?}");
+    assert_matches!(answer, crate::Answer::Reservation(_));
 }
 
 /// A plan is kept for an operation whose usage is unknown, while the plans after it are dropped. The days of its calendar are not
@@ -599,7 +600,7 @@ fn new_lineages_pass_a_gap_between_plans() {
     let mut restored = Book::restore(book.snapshot().records()).unwrap();
     for book in [&mut book, &mut restored] {
         let answer = entry(book, later_ms, Command::Reserve(first.clone()));
-        assert!(matches!(answer, crate::Answer::Reservation(_)), "{answer:?}");
+        assert_matches!(answer, crate::Answer::Reservation(_));
     }
     assert_eq!(restored.digest(), book.digest());
 }

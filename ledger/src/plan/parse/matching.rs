@@ -125,7 +125,7 @@ pub(super) fn check_pattern(text: &str, problems: &mut Problems) -> Result<(), S
     let checked = if is_prefix { check_beginning(&literal) } else { check_text(&literal) };
     checked.map_err(|error| error.to_string())?;
     // Earlier releases also accepted patterns whose first character was not valid at the start of a name.
-    if !is_within_id(text.strip_suffix('*').unwrap_or(text)) || text.len() > NAME_BYTES_MAX {
+    if !is_within_id(text.trim_suffix('*')) || text.len() > NAME_BYTES_MAX {
         problems.needs.add(Need::from_name("pattern", text));
     }
     Ok(())

@@ -116,8 +116,8 @@ pub(super) fn read_percent_up_to(
     most: u32,
 ) -> Option<u32> {
     let text = number_text(node, problems, "a percentage such as 80%")?;
-    let read = parse_digits(text.strip_suffix('%').unwrap_or(text))
-        .and_then(|value| check_bounds(value, least, most.into(), "%"));
+    let read =
+        parse_digits(text.trim_suffix('%')).and_then(|value| check_bounds(value, least, most.into(), "%"));
     value_or_report(node, problems, read).and_then(|value| u32::try_from(value).ok())
 }
 

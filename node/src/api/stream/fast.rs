@@ -1,7 +1,6 @@
 //! The two batched streams: `FastLedger.Commands` and `Ledger.Batch`. They do not use the generated server code, because it would
 //! decode a whole message before the node could count the commands.
 
-use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -42,10 +41,10 @@ impl NamedService for FastServer {
 
 impl Service<http::Request<Body>> for FastServer {
     type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+    type Error = !;
+    type Future = BoxFuture<'static, Result<http::Response<Body>, !>>;
 
-    fn poll_ready(&mut self, _: &mut std::task::Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut std::task::Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 
@@ -70,10 +69,10 @@ impl NamedService for LedgerServer {
 
 impl Service<http::Request<Body>> for LedgerServer {
     type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+    type Error = !;
+    type Future = BoxFuture<'static, Result<http::Response<Body>, !>>;
 
-    fn poll_ready(&mut self, _: &mut std::task::Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut std::task::Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 
@@ -86,10 +85,7 @@ impl Service<http::Request<Body>> for LedgerServer {
 }
 
 /// Answers a call with a stream of commands.
-async fn serve<W: Wire>(
-    cx: Arc<Context>,
-    request: http::Request<Body>,
-) -> Result<http::Response<Body>, Infallible> {
+async fn serve<W: Wire>(cx: Arc<Context>, request: http::Request<Body>) -> Result<http::Response<Body>, !> {
     let bytes = cx.bounds.message_bytes_max;
     let mut grpc = Grpc::new(BytesCodec).max_decoding_message_size(bytes);
     Ok(grpc.streaming(Commands::<W>(cx, PhantomData), request).await)

@@ -49,7 +49,7 @@ where
 #[ignore = "slow"]
 async fn openrafts_suite_passes_on_a_simulated_disk() {
     let builder = Builder(|| ((), Arc::new(SimDisk::new()) as Arc<dyn Disk>));
-    tokio::time::timeout(Duration::from_secs(300), Suite::test_all(builder)).await.unwrap().unwrap();
+    tokio::time::timeout(Duration::from_mins(5), Suite::test_all(builder)).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -60,5 +60,5 @@ async fn openrafts_suite_passes_on_a_real_disk() {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(directory.path()).unwrap());
         (directory, disk)
     });
-    tokio::time::timeout(Duration::from_secs(300), Suite::test_all(builder)).await.unwrap().unwrap();
+    tokio::time::timeout(Duration::from_mins(5), Suite::test_all(builder)).await.unwrap().unwrap();
 }

@@ -1,5 +1,6 @@
 //! Backups: every member gives one, every damage is found, and a wrong restore changes nothing.
 
+use std::assert_matches;
 use std::path::Path;
 
 use holdfast_client::Client;
@@ -117,5 +118,5 @@ async fn a_restore_that_is_refused_changes_nothing() {
     let contents = apart(|| restore(&path, &good)).unwrap();
     assert_eq!(contents, inspect(&path).unwrap());
     refuse(&good, "the data of node 1 of cluster \"later\"");
-    assert!(matches!(restore(&folder.path().join("none"), &good), Err(BackupError::Io(_))));
+    assert_matches!(restore(&folder.path().join("none"), &good), Err(BackupError::Io(_)));
 }

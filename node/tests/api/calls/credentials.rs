@@ -1,5 +1,7 @@
 //! Setting credentials, and finding them by their secret as gateways do.
 
+use std::assert_matches;
+
 use holdfast_client::{CallError, Client, v1};
 use holdfast_proto::ErrorReason;
 use holdfast_proto::ledger::command::SetCredential;
@@ -32,7 +34,7 @@ async fn any_member_tells_whose_a_secret_is_from_what_it_has_applied() {
         assert_eq!(nobody.reason(), Some(ErrorReason::NotFound));
     }
     let same_secret = client.set_credential(&set("gw2", "one")).await.unwrap_err();
-    assert!(matches!(&same_secret, CallError::Invalid(failure) if failure.message.contains("secret_hash")));
+    assert_matches!(&same_secret, CallError::Invalid(failure) if failure.message.contains("secret_hash"));
     client.close().await;
 
     let mut plans = Plans::new(cluster.channel(leader));

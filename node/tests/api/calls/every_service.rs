@@ -1,5 +1,7 @@
 //! Correct calls of every service.
 
+use std::assert_matches;
+
 use holdfast_proto::{ErrorReason, v1};
 use tonic::transport::Channel;
 
@@ -62,7 +64,7 @@ async fn a_release_of_an_id_never_seen_closes_it() {
     let mut ledger = Ledger::new(channel);
     let id = id();
     let released = ledger.release(v1::ReleaseRequest { id: id.clone() }).await.unwrap().into_inner();
-    assert!(matches!(released.outcome, Some(v1::command_answer::Outcome::Tombstone(_))), "{released:?}");
+    assert_matches!(released.outcome, Some(v1::command_answer::Outcome::Tombstone(_)), "{released:?}");
     let late = failure(&ledger.reserve(reserve(&id, "acme", 1)).await.unwrap_err());
     assert_eq!(late.reason, ErrorReason::WrongState);
     assert_eq!(late.facts.state, Some(holdfast_ledger::answer::State::Released));

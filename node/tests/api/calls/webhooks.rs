@@ -2,7 +2,6 @@
 //! receiver accepts it, also after changes of leader and restarts.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
@@ -88,7 +87,7 @@ impl Receiver {
                         noted.lock().unwrap().push(Attempt { id, timestamp, signature, body, answered });
                         let mut answer = Response::new(Full::<Bytes>::default());
                         *answer.status_mut() = answered;
-                        Ok::<_, Infallible>(answer)
+                        Ok::<_, !>(answer)
                     }
                 });
                 connections.spawn(async move {

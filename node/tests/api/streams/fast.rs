@@ -212,7 +212,7 @@ async fn guards(both: &Both) {
     let request = || Request::new("e", "chat.generate").tokens(100).at_least(Unit::Tokens, 10);
     let mut held = both.fast.reserve(request().idempotency_key("order-8")).await.unwrap();
     both.check(&held).await;
-    held.renew(Duration::from_secs(7_200)).await.unwrap();
+    held.renew(Duration::from_hours(2)).await.unwrap();
     both.check(&held).await;
     held.start("op").await.unwrap();
     both.check(&held).await;
@@ -227,7 +227,7 @@ async fn guards(both: &Both) {
     let mut held = both.fast.reserve(request()).await.unwrap();
     // Another program starts it.
     both.submit_in_batch(&start(held.id(), "op")).await.unwrap();
-    held.renew(Duration::from_secs(7_200)).await.unwrap();
+    held.renew(Duration::from_hours(2)).await.unwrap();
     both.check(&held).await;
     held.start("op").await.unwrap();
     held.report_unknown().await.unwrap();

@@ -1,5 +1,7 @@
 //! Failing disks and lost quorums, and a check that the tests find a known bug.
 
+use std::assert_matches;
+
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::{NoLeader, RaftStartMode};
 use holdfast_node::testing::sim_disk::Loss;
@@ -41,7 +43,7 @@ fn without_a_quorum_no_leader_is_known_neither_to_it_nor_to_others() {
         };
         sim.wait_for("the follower no longer names the dead", SOON, nobody).await.unwrap();
         let why = sim.node(last).unwrap().known_leader().unwrap_err();
-        assert!(matches!(why, NoLeader::Silent { node_id, .. } if node_id == leader), "{why}");
+        assert_matches!(why, NoLeader::Silent { node_id, .. } if node_id == leader, "{why}");
         assert_eq!(put(&sim, last, 1).await, Err(ProposeError::NotLeader(None)));
 
         for dead in (1..=3).filter(|id| *id != last) {

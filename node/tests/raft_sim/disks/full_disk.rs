@@ -13,7 +13,7 @@ use crate::harness::{SOON, Sim, converged, founded, of, put, put_acked, run, set
 use crate::snapshots::snapshot_all;
 
 /// Much longer than all members need to stop one after the other.
-const LONG: Duration = Duration::from_secs(120);
+const LONG: Duration = Duration::from_mins(2);
 
 /// Limits a node's disk to what it uses now and `bytes`.
 fn leave_free(sim: &Sim, id: u64, bytes: u64) {

@@ -54,7 +54,7 @@ impl Series {
                 let (label, quoted) = rest.split_once("=\"")?;
                 let (text, after) = unquote(quoted)?;
                 labels.push((label.to_owned(), text));
-                rest = after.strip_prefix(',').unwrap_or(after);
+                rest = after.trim_prefix(',');
             }
             rest = rest.strip_prefix('}')?;
         }

@@ -25,7 +25,7 @@ const LIST: &str =
 const PROVIDERS: [&str; 4] = ["openai", "anthropic", "gemini", "google"];
 
 const CONNECT_MAX: Duration = Duration::from_secs(10);
-const FETCH_MAX: Duration = Duration::from_secs(120);
+const FETCH_MAX: Duration = Duration::from_mins(2);
 
 /// Options of `prices update`.
 #[derive(Debug, clap::Args)]

@@ -3,7 +3,6 @@
 //! A later export can continue at the cursor of an earlier one. A database stores its own cursor. For other targets,
 //! the command prints it.
 
-use std::convert::Infallible;
 use std::io::{IsTerminal, Write};
 use std::path::Path;
 
@@ -73,7 +72,7 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-fn secret(text: &str) -> Result<Secret, Infallible> {
+fn secret(text: &str) -> Result<Secret, !> {
     Ok(Secret(text.to_owned()))
 }
 

@@ -104,7 +104,7 @@ pub async fn list_name_warnings(
     let by = by.iter().filter(|name| !usage::is_period(name));
     let mut labels: Vec<&str> = (selection.filters.iter().map(|filter| &filter.column).chain(by))
         .filter(|name| !matches!(usage::Field::named("column", name), Ok(usage::Field::Column(_))))
-        .map(|name| name.strip_prefix("label:").unwrap_or(name))
+        .map(|name| name.trim_prefix("label:"))
         .filter(|name| *name != holdfast_ledger::labels::KEY)
         .collect();
     labels.sort_unstable();

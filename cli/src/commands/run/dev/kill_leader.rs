@@ -13,7 +13,7 @@ use crate::output;
 use crate::settings::Settings;
 
 /// How long an election or a restart may take. Long enough for a busy machine with a slow disk.
-pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// With fewer voters, the others are no quorum.
 const VOTERS_MIN: usize = 3;

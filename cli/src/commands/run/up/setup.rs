@@ -27,7 +27,7 @@ const FAMILIES: [&str; 5] = ["fable", "haiku", "mythos", "opus", "sonnet"];
 pub const GATEWAY: &str = "up-gateway";
 
 /// How long the node may take to elect itself and answer.
-const LEDGER_WAIT: Duration = Duration::from_secs(60);
+const LEDGER_WAIT: Duration = Duration::from_mins(1);
 
 pub fn make_node_config(directory: &Directory, admin: &str, gateway: &GatewayConfig) -> Outcome<NodeConfig> {
     let data_dir = directory.path.join("node");

@@ -132,7 +132,7 @@ impl Execution {
     }
 
     /// Renews its usage deadline until the future is dropped.
-    pub async fn renew(&self, admission: &Admission) -> std::convert::Infallible {
+    pub async fn renew(&self, admission: &Admission) -> ! {
         match self {
             Execution::ByLedger(running) => {
                 admission.operations.renew(running.id(), running.usage_deadline_ms()).await

@@ -220,7 +220,7 @@ impl Operations {
     }
 
     /// Renews the usage deadline of a running operation until the future is dropped.
-    pub async fn renew(&self, id: ReservationId, deadline_ms: u64) -> std::convert::Infallible {
+    pub async fn renew(&self, id: ReservationId, deadline_ms: u64) -> ! {
         let pause = Duration::from_millis(deadline_ms) / RENEWALS_PER_DEADLINE;
         loop {
             tokio::time::sleep(pause).await;

@@ -10,7 +10,6 @@
 //! - If events may have been missed, the next round reads everything. It begins after the gateway follows events again.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -137,7 +136,7 @@ pub(crate) async fn follow(
 async fn follow_model_settings(
     mut model_settings: watch::Receiver<Arc<ModelSettings>>,
     latest: &watch::Sender<Option<Arc<Policy>>>,
-) -> Infallible {
+) -> ! {
     while model_settings.changed().await.is_ok() {
         let model_settings = Arc::clone(&model_settings.borrow());
         latest.send_modify(|policy| {
@@ -408,7 +407,7 @@ async fn forward_events(
     credentials: &dyn CredentialCache,
     freezes: &Freezes,
     changes: &watch::Sender<Changes>,
-) -> Result<Infallible, CallError> {
+) -> Result<!, CallError> {
     let mut events = client.new_events(None).await?;
     // Changes before this point may have been missed. Known credentials stay valid while the ledger cannot be asked.
     credentials.doubt_all();

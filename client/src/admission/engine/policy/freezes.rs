@@ -4,7 +4,6 @@
 //! A separate task reads the freezes. So a node that is busy with searches does not delay the reading of the plan.
 
 use std::collections::{BTreeSet, HashMap};
-use std::convert::Infallible;
 
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::ledger::answer::Reason;
@@ -122,7 +121,7 @@ impl Freezes {
         client: &Client,
         mut policy: LatestPolicy,
         credentials: &dyn CredentialCache,
-    ) -> Infallible {
+    ) -> ! {
         let mut check_at = Instant::now();
         loop {
             let uses_freezes = |policy: &Policy| needs_freezes(policy) || replaces_models(policy);

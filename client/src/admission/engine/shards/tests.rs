@@ -1,6 +1,7 @@
 //! Compares what a later start reports about shards with what the wallet would have reported.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -203,7 +204,7 @@ async fn what_cannot_be_written_down_does_not_start() {
     let held = Amounts::NONE.with(Unit::Requests, 1);
     let admitted = shards.with_wallet(|wallet, now_ms| wallet.admit(&subject(1), None, held, now_ms));
     let mut run = shard_run(&shards, admitted.unwrap().unwrap(), held.with(Unit::Slots, 1));
-    assert!(matches!(run.start(None).await, Err(ShardStartError::Journal(_))));
+    assert_matches!(run.start(None).await, Err(ShardStartError::Journal(_)));
     drop(run);
     let end = shards.with_wallet(|wallet, now_ms| wallet.close(ShardId(1), now_ms)).unwrap().unwrap();
     assert_eq!((used(end.spent), used(end.unknown)), (vec![], vec![]));

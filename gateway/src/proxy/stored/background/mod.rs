@@ -305,7 +305,7 @@ fn find_ended_response<'a>(address: &Uri, seen: &'a Seen) -> Option<&'a str> {
 /// text of a tenant. That text could look like a response without usage.
 fn is_about_response(address: &Uri, id: &str) -> bool {
     let path = address.path();
-    let path_before_id = path.strip_suffix("/cancel").unwrap_or(path).strip_suffix(id);
+    let path_before_id = path.trim_suffix("/cancel").strip_suffix(id);
     is_about_stored(path) && path_before_id.is_some_and(|before| before.ends_with("/responses/"))
 }
 

@@ -53,7 +53,7 @@ impl<'a> Lines<'a> {
         batches: &'static BatchApi,
         file: &Bytes,
     ) -> Result<Self, ErrorAnswer> {
-        let lines = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file).split(|byte| *byte == b'\n');
+        let lines = file.trim_prefix("\u{feff}".as_bytes()).split(|byte| *byte == b'\n');
         let filled = lines.filter(|line| !line.trim_ascii().is_empty());
         Lines::new(store, batches, filled.map(|line| file.slice_ref(line)))
     }

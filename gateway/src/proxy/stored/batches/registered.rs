@@ -135,7 +135,7 @@ impl Lists {
     }
 
     pub(super) fn note(&self, tenant: &TenantId, entry: ObjectEntry) {
-        let new = || Ok::<_, std::convert::Infallible>(Arc::default());
+        let new = || Ok::<_, !>(Arc::default());
         let Ok(waiting) = self.0.get_or_insert_with(&(tenant.clone(), entry.collection), new);
         let mut waiting = waiting.lock();
         if waiting.len() >= BATCH_LIST_IDS_MAX && !waiting.contains_key(&entry.name) {

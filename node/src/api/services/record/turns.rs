@@ -80,6 +80,8 @@ pub(super) fn end_when_unread<T: Send + 'static>(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::assert_matches;
+
     use futures_util::future::join_all;
 
     use super::*;
@@ -102,6 +104,6 @@ mod tests {
         let (permit, freed) = tokio::sync::oneshot::channel::<()>();
         let unread = end_when_unread(stream::repeat_with(move || Ok(permit.is_closed())));
         freed.await.unwrap_err();
-        assert!(matches!(unread.collect::<Vec<_>>().await[..], [Ok(_), Err(_)]));
+        assert_matches!(unread.collect::<Vec<_>>().await[..], [Ok(_), Err(_)]);
     }
 }

@@ -7,6 +7,7 @@ mod reads;
 mod shares;
 mod waits;
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_ledger::capacity::{ReserveOptions, UpstreamAttempt, Wait, Waiting};
@@ -202,7 +203,7 @@ impl Leader {
             Command::Settle(Settle { id, operation: "op".parse().unwrap(), actual, estimated: false })
                 .with_options(ReserveOptions::for_settlement(caller.rate_tokens.and(Some(used))));
         for _ in 0..2 {
-            assert!(matches!(self.apply(&settle), Answer::Reservation(_)));
+            assert_matches!(self.apply(&settle), Answer::Reservation(_));
         }
     }
 

@@ -1,5 +1,7 @@
 //! A gateway's place at the quotas of its next attempts.
 
+use std::assert_matches;
+
 use super::*;
 use crate::limits::line::LAPSE_MS;
 use crate::metrics::{Kind, Metrics, Sample};
@@ -247,7 +249,7 @@ fn metrics_count_a_full_quota_apart_from_global_limits_and_leave_out_waiters() {
         let mut asking = Caller { kind, ..caller("acme", 100, left_ms) };
         let command = leader.command(&asking);
         let answer = leader.ask(&mut asking);
-        assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
+        assert_matches!(answer, Answer::Refused(_));
         metrics.count_answer(Kind::of(&command), &answer);
         let page = metrics.encode(Sample::default());
         let mut levels = vec!["global", "upstream"];

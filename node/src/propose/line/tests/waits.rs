@@ -1,5 +1,7 @@
 //! Who gets a place, whose it is, and when it ends.
 
+use std::assert_matches;
+
 use holdfast_ledger::answer::Reason;
 use holdfast_proto::Failure;
 
@@ -43,9 +45,7 @@ fn what_waiting_cannot_help_is_refused_at_once() {
         (caller("poor", 1, 9_000), Reason::NeverFits),
         (caller("plain", 1, 9_000), Reason::Held),
     ] {
-        assert!(
-            matches!(leader.ask(&mut caller), Answer::Refused(Refusal::Rejected(no)) if no.reason == reason)
-        );
+        assert_matches!(leader.ask(&mut caller), Answer::Refused(Refusal::Rejected(no)) if no.reason == reason);
     }
 }
 

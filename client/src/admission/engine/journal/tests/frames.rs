@@ -1,5 +1,7 @@
 //! Tests of the file format: with golden bytes that the code under test did not make, and with random ones.
 
+use std::assert_matches;
+
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -81,7 +83,7 @@ fn whatever_is_overwritten_is_cut_off_at_the_end_and_damage_elsewhere() {
         let found = read(&file);
         if !is_whole(0, HEADER_BYTES) || frames[whole..].contains(&true) {
             damaged += 1;
-            assert!(matches!(found, Err(ReadError::Damaged(_))), "seed {seed}: {found:?}");
+            assert_matches!(found, Err(ReadError::Damaged(_)), "seed {seed}: {found:?}");
         } else {
             let (end, entries) = ends[whole].clone();
             torn += usize::from(end < file.len());

@@ -59,7 +59,7 @@ async fn what_is_forgotten_is_written_without_another_write() {
     let (journal, _) = Journal::open(dir.path(), None).unwrap();
     journal.put(HERE, b"a", b"1".to_vec()).await.unwrap();
     journal.forget(HERE, b"a").await;
-    let until = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    let until = std::time::Instant::now() + std::time::Duration::from_mins(1);
     while format::read(&fs::read(log(dir.path())).unwrap()).unwrap().entries != entries([]) {
         assert!(std::time::Instant::now() < until, "the removal was not written");
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
