@@ -36,6 +36,7 @@ KINDS = (
     "always_searches",
     "two_entries",
     "dated_entry",
+    "long_write_in_tier",
 )
 # Dollars for a search with a text model for which the list has no fee.
 USUAL_SEARCH_FEES = {"openai": 0.01, "anthropic": 0.01, "gemini": 0.014}
@@ -80,10 +81,10 @@ class Rates:
         return self.of(kind) * self.of(parent, "", tier) / self.of(parent)
 
 
-def explain(case: Case, ours: int | None, entries: dict[str, Entry]) -> str | None:
-    """The kind of a difference. `ours`: Holdfast's cost in millionths, or None if the import has left the model out."""
+def explain(case: Case, ours: int | None, theirs: float | None, entries: dict[str, Entry]) -> str | None:
+    """The kind of a difference between Holdfast's and LiteLLM's cost in millionths. None: the import has left the model out."""
     entry = case.entry
-    if ours is None:
+    if ours is None or theirs is None:
         return None if entry.get("input_cost_per_token") or entry.get("output_cost_per_token") else "left_out"
     if case.form == "pieces":
         return "pictures_by_tokens" if entries.get(case.model, {}).get("output_cost_per_image_token") else None
@@ -91,6 +92,8 @@ def explain(case: Case, ours: int | None, entries: dict[str, Entry]) -> str | No
     twins = [entries[key] for key in (case.model, f"{case.provider}/{case.model}") if entries.get(key, entry) != entry]
     if reasons := reasons_of(case, ours):
         return reasons[0]
+    if reasons is not None and is_long_write_in_tier(case, theirs):
+        return "long_write_in_tier"
     follows_one = any(reasons_of(replace(case, entry=one), ours) is not None for one in (entry, *twins))
     if twins and follows_one:
         return "two_entries"
@@ -100,7 +103,17 @@ def explain(case: Case, ours: int | None, entries: dict[str, Entry]) -> str | No
     return "dated_entry" if any(reasons_of(replace(case, entry=one), ours) is not None for one in relatives) else None
 
 
-def reasons_of(case: Case, ours: int) -> list[str] | None:
+def is_long_write_in_tier(case: Case, theirs: float) -> bool:
+    """Whether the case has a tier without prices, and `theirs` is its cost with long cache writes at the price of a short prompt."""
+    entry, name = case.entry, case.options.get("service_tier")
+    if not name or any(key.endswith(ENDINGS.get(name, f"_{name}")) for key in entry):
+        return False
+    fields = FIELDS["cache_write_hour"][0]
+    short = {key: entry[field] for field in fields if field in entry for key in entry if re.fullmatch(rf"{field}_above_\d+k_tokens", key)}
+    return reasons_of(replace(case, entry=entry | short), theirs) is not None
+
+
+def reasons_of(case: Case, ours: float) -> list[str] | None:
     """The kinds of differences that apply. None if `ours` is not what the manual's rules make of the case's entry."""
     entry, options = case.entry, case.options
     name = options.get("service_tier", "")

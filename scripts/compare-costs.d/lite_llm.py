@@ -16,6 +16,7 @@ class LiteLlm:
         os.environ["LITELLM_LOCAL_MODEL_COST_MAP"] = "True"
         self.package = cast(Any, importlib.import_module("litellm"))
         self.package.suppress_debug_info = True
+        self.calculator = cast(Any, importlib.import_module("litellm.cost_calculator"))
         self.version = importlib.metadata.version("litellm")
         self.price_list = Path(self.package.__file__).with_name("model_prices_and_context_window_backup.json")
 
@@ -34,11 +35,18 @@ class LiteLlm:
         elif case.form == "embeddings":
             response = package.EmbeddingResponse(model=case.model, usage=package.Usage(**said["usage"]))
         else:
+            # OpenAI splits cache writes by lifetime only in the Responses API. In a chat, LiteLLM has its own names for them.
+            details = said["usage"]["prompt_tokens_details"]
+            if details.pop("cache_write_tokens_details", None):
+                details["cache_creation_token_details"] = {
+                    "ephemeral_30m_input_tokens": case.count("cache_write"),
+                    "ephemeral_12h_input_tokens": case.count("cache_write_hour"),
+                }
             response = package.ModelResponse(**said)
         tier = case.options.get("service_tier")
         if tier == "batch":
-            usage = package.cost_calculator.get_usage_object(response)
-            return float(sum(package.cost_calculator.batch_cost_calculator(usage=usage, **common))) * 1e6
+            usage = self.calculator.get_usage_object(response)
+            return float(sum(self.calculator.batch_cost_calculator(usage=usage, **common))) * 1e6
         return float(package.completion_cost(response, call_type=call_type, service_tier=tier, **common)) * 1e6
 
     def of_pieces(self, case: Case) -> float:
