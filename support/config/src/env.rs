@@ -13,6 +13,7 @@ pub(crate) fn make_variable_name(prefix: &str, key: &str) -> String {
 pub(crate) fn read_layers(
     prefix: &str,
     keys: &[String],
+    removed_keys: &[(&str, &str)],
     env: impl IntoIterator<Item = (String, String)>,
 ) -> (Vec<Layer>, Vec<ConfigProblem>) {
     let keys_by_variable: Vec<(String, &String)> =
@@ -24,6 +25,11 @@ pub(crate) fn read_layers(
     for (source, text) in env {
         if let Some((_, key)) = keys_by_variable.iter().find(|(name, _)| *name == source) {
             layers.push(Layer { source, key: (*key).clone(), text });
+            continue;
+        }
+        if let Some((key, _)) = removed_keys.iter().find(|(key, _)| make_variable_name(prefix, key) == source)
+        {
+            layers.push(Layer { source, key: (*key).to_owned(), text });
             continue;
         }
         let Some(first) = first_word(&source) else { continue };

@@ -110,9 +110,7 @@ pub fn load_over<C: Configuration>(
     flags: impl IntoIterator<Item = Layer>,
     mut warn: impl FnMut(ConfigProblem),
 ) -> Result<C, Vec<ConfigProblem>> {
-    let mut accepted_keys = keys::<C>();
-    accepted_keys.extend(C::REMOVED_KEYS.iter().map(|(key, _)| (*key).to_owned()));
-    let (from_env, unknown) = env::read_layers(C::ENV_PREFIX, &accepted_keys, env);
+    let (from_env, unknown) = env::read_layers(C::ENV_PREFIX, &keys::<C>(), C::REMOVED_KEYS, env);
     let accepts = |whole| C::from_value(whole).map(drop);
     let mut reading = fit::ConfigReader::new(C::sample().to_table(), C::REMOVED_KEYS, &accepts);
     let whole_file = reading.file(file);
