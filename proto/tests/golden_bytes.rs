@@ -587,7 +587,7 @@ fn waited_ms_in_details() {
 /// Nodes parse a stored plan again, so the YAML parser is part of the stored format. Later versions of it refuse this comment.
 #[test]
 fn a_stored_plan_may_have_a_control_character_in_a_comment() {
-    let document = "schema: admissionBudget.v1 # bell \u{7}\nroutes: [{ name: chat }]\n";
+    let document = "schema: admissionBudget.v1 # bell \u{7}\nroutes: [{ name: chat }]\nlimits: {}\n";
     let publish = Command::PublishPlan(PublishPlan {
         expected_generation: None,
         force: false,

@@ -58,7 +58,7 @@ fn reserve(tenant: &str, amount: u64) -> Reserve {
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
     };
-    Reserve { id: new_id(), attempt: 0, request, request_digest: [0; 32], key: None }
+    Reserve { id: new_id(), attempt: 1, request, request_digest: [0; 32], key: None }
 }
 
 fn start(id: ReservationId, operation: &str) -> Command {
