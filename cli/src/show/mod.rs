@@ -35,6 +35,6 @@ pub use subject::{
 pub use top::{top_document, top_text};
 pub use traffic::Traffic;
 pub use words::{
-    argument, bytes_hex, escape_controls, escape_json_controls, format_duration, format_rough_duration,
-    instant, name, one_line, path_argument, role, shard_state, state, unit, wall_clock_ms,
+    argument, escape_controls, escape_json_controls, format_duration, format_rough_duration, instant, name,
+    one_line, path_argument, role, shard_state, state, unit, wall_clock_ms,
 };

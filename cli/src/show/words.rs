@@ -2,7 +2,7 @@
 
 pub use holdfast_proto::json::instant;
 pub use holdfast_proto::json::words::{
-    argument, bytes_hex, epoch, level, reason, role, shard_state, state, tier, undecided, unit,
+    argument, epoch, level, reason, role, shard_state, state, tier, undecided, unit,
 };
 use holdfast_proto::ledger::ids::Quoted;
 use jiff::Timestamp;

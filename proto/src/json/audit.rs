@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
 
-use super::words::{bytes_hex, unit};
+use super::words::unit;
 use super::{Bare, Counts};
 use crate::{documents, v1};
 
@@ -29,7 +29,7 @@ documents! {
     }
 
     pub struct AuditedBook::of(answer: &v1::AuditResponse) {
-        digest: String = bytes_hex(&answer.digest),
+        digest: String = hex::encode(&answer.digest),
         rules_version: u32 = answer.rules_version.max(RULES_VERSION_FIRST),
         revision: u64 = answer.revision,
         clock_ms: u64 = answer.clock_ms,

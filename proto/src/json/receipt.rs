@@ -2,7 +2,7 @@
 
 use holdfast_ledger::ids::ReservationId;
 
-use super::words::{bytes_hex, epoch, reason, undecided};
+use super::words::{epoch, reason, undecided};
 use super::{Bare, Instant, Labels, LaneName, LevelName, StateName, TierName, UnitAmounts, UnitName};
 use crate::v1::shadow_decision::Decision;
 use crate::{documents, v1};
@@ -28,7 +28,7 @@ documents! {
         labels?: Labels = Labels::of(&receipt.labels),
         tier: TierName = TierName(receipt.tier),
         operation: Option<String> = receipt.operation.clone(),
-        request_digest: String = bytes_hex(&receipt.request_digest),
+        request_digest: String = hex::encode(&receipt.request_digest),
         /// What is or was held
         reserved: UnitAmounts = UnitAmounts::of(receipt.reserved.as_ref()),
         /// What it was settled with

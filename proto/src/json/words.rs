@@ -69,12 +69,6 @@ pub fn epoch(start_ms: Option<u64>) -> String {
     start_ms.map_or_else(|| "continuous".to_owned(), |ms| instant(ms - ms % 1_000))
 }
 
-/// Bytes in hexadecimal digits.
-pub fn bytes_hex(bytes: &[u8]) -> String {
-    let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xF]);
-    halves.filter_map(|half| char::from_digit(half.into(), 16)).collect()
-}
-
 /// Groups the digits: 12345678 becomes `12 345 678`.
 pub fn grouped_wide(number: u128) -> String {
     let digits = number.to_string();
@@ -123,6 +117,5 @@ mod tests {
         assert_eq!(state(99), NEWER);
         assert_eq!(epoch(Some(1_796_083_200_999)), "2026-12-01T00:00:00Z");
         assert_eq!(epoch(None), "continuous");
-        assert_eq!(bytes_hex(&[0, 0x0a, 0xf0, 0xff]), "000af0ff");
     }
 }

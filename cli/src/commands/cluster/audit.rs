@@ -11,7 +11,7 @@ use crate::commands::money;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, group_digits};
 use crate::settings::Settings;
-use crate::show::{Money, bytes_hex, instant};
+use crate::show::{Money, instant};
 
 /// Options of `audit`.
 #[derive(Debug, clap::Args)]
@@ -69,7 +69,7 @@ fn text(audited: &[Audited]) -> String {
                 one.node_id.to_string(),
                 if answer.ok { "clean" } else { "VIOLATED" }.to_owned(),
                 group_digits(answer.revision),
-                bytes_hex(&answer.digest),
+                hex::encode(&answer.digest),
                 group_digits(answer.accounts),
                 group_digits(answer.reservations_open),
                 instant(answer.clock_ms),

@@ -12,7 +12,7 @@ use crate::failure::Outcome;
 use crate::output::{Rows, group_digits};
 use crate::parse;
 use crate::settings::Settings;
-use crate::show::{bytes_hex, one_line};
+use crate::show::one_line;
 
 /// Pause between two checks of the progress of a change.
 const POLL: Duration = Duration::from_millis(200);
@@ -322,7 +322,7 @@ fn member_document(member: &v1::Member, leader: Option<u64>) -> serde_json::Valu
         "client": member.client_address,
         "peer": member.peer_address,
         "http": member.http_address,
-        "disk_id": bytes_hex(&member.disk_id),
+        "disk_id": hex::encode(&member.disk_id),
         "voter": member.voter,
         "leader": leader == Some(member.id),
     })

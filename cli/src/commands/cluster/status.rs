@@ -11,7 +11,7 @@ use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, document, group_digits};
 use crate::roll_call::{MemberReply, RollCall, StatusAnswer};
 use crate::settings::Settings;
-use crate::show::{bytes_hex, format_rough_duration, role};
+use crate::show::{format_rough_duration, role};
 
 /// A member's clock is reported if it differs from the others by this much, ms. This is the default of `raft.clock_bound_ms`.
 const CLOCK_OFF_MS: u64 = 500;
@@ -59,7 +59,7 @@ fn member_document(reply: &MemberReply, last: Option<u64>) -> Map<String, Value>
             revision, generation, clock_ms, clock_off_ms, lacks_until?,
             role: role(present.status.role),
             version: present.status.version,
-            digest: bytes_hex(&present.status.digest),
+            digest: hex::encode(&present.status.digest),
             access: if present.status.access_closed { "closed" } else { "open" },
             lag: lag(present, last),
             other_address?: present.other_address,

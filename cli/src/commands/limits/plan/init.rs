@@ -16,7 +16,7 @@ use crate::commands::warnings;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::output::document;
 use crate::settings::Settings;
-use crate::show::{bytes_hex, instant, name};
+use crate::show::{instant, name};
 
 const SEAL: &str = "# `holdfast plan init` may replace this plan while it has the digest ";
 
@@ -109,6 +109,6 @@ fn seal(document: &str, generation: u64) -> String {
     if !text.ends_with('\n') {
         text.push('\n');
     }
-    let digest = bytes_hex(&SecretHash::of(&format!("{text}{generation}")).0[..8]);
+    let digest = hex::encode(&SecretHash::of(&format!("{text}{generation}")).0[..8]);
     format!("{text}{SEAL}{digest}\n")
 }

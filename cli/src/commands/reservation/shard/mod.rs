@@ -20,7 +20,7 @@ use crate::listing::Listing;
 use crate::output::{Rows, document, print};
 use crate::parse::{self, UnitAmount};
 use crate::settings::Settings;
-use crate::show::{Money, amounts_text, bytes_hex, format_rough_duration, instant, name, shard_state, unit};
+use crate::show::{Money, amounts_text, format_rough_duration, instant, name, shard_state, unit};
 use holdfast_proto::words::Word;
 
 /// Commands on shards.
@@ -320,7 +320,7 @@ async fn list_keys(settings: &Settings, client: &Client) -> Outcome {
 fn key_document(key: &v1::ShardKeyEntry) -> Value {
     json!({
         "id": key.id,
-        "public_key": bytes_hex(&key.public_key),
+        "public_key": hex::encode(&key.public_key),
         "added_at": instant(key.added_at_ms),
         "actor": key.actor,
     })
@@ -330,7 +330,7 @@ fn keys_text(keys: &[v1::ShardKeyEntry]) -> String {
     let mut rows = Rows::new(["key", "public key", "added", "by"]);
     for key in keys {
         let v1::ShardKeyEntry { id, public_key, added_at_ms, actor } = key;
-        rows.add([id.clone(), bytes_hex(public_key), instant(*added_at_ms), actor.clone()]);
+        rows.add([id.clone(), hex::encode(public_key), instant(*added_at_ms), actor.clone()]);
     }
     rows.text()
 }

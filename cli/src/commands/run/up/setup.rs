@@ -17,7 +17,6 @@ use super::directory::{Directory, GATEWAY_KEY, IDS_SECRET};
 use super::first_plan::{self, PlanKind};
 use super::providers;
 use crate::failure::{Failure, Kind, Outcome};
-use crate::show::bytes_hex;
 use crate::{calls, service};
 
 /// The first plan gives each family of Claude the price of its newest member.
@@ -49,7 +48,7 @@ pub fn make_node_config(directory: &Directory, admin: &str, gateway: &GatewayCon
         _ => {}
     }
     config.access.mode = AccessMode::Closed;
-    config.access.admin_hash = bytes_hex(&SecretHash::of(admin).0);
+    config.access.admin_hash = hex::encode(SecretHash::of(admin).0);
     config.access.lower_case_users = gateway.access.lower_case_users;
     config.backup.dir = directory.path.join("backups");
     config.oidc = gateway.oidc.clone();
