@@ -13,7 +13,7 @@ impl GatewayConfig {
         // such as those for media, are left out, because most gateways never use them. Their routes get shards after
         // the first request.
         let path_routes = forwarded.iter().filter(|rule| rule.kind().is_none()).map(|rule| &rule.route);
-        let envoy_route = Some(&self.envoy.default_route).filter(|_| !self.envoy_listen.is_empty());
+        let envoy_route = (!self.envoy_listen.is_empty()).then_some(&self.envoy.default_route);
         AdmissionSettings {
             rules_version: self.rules_version,
             breaker: BreakerSettings { deadline_ms, waiting_max, breaker_failures, breaker_ms },

@@ -370,7 +370,7 @@ async fn ask_everything(mode: AccessMode) {
                         .map(|fault| format!("{} {asked}: {fault}: {} {text}", role.letter, answer.status)),
                 );
                 // A change may have used up what was prepared.
-                prepared = Some(id).filter(|_| !(is_change && is_allowed));
+                prepared = (!(is_change && is_allowed)).then_some(id);
             }
         }
     }

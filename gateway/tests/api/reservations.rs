@@ -27,7 +27,7 @@ pub async fn ask(
 ) -> Answer {
     let (tenant, user) = who.split_once('/').map_or((who, None), |(tenant, user)| (tenant, Some(user)));
     let mut headers = Vec::new();
-    headers.extend(Some(("x-tenant", tenant)).filter(|_| !tenant.is_empty()));
+    headers.extend((!tenant.is_empty()).then_some(("x-tenant", tenant)));
     headers.extend(user.map(|user| ("x-user", user)));
     read(gateway.send(method, path, &headers, body.to_string()).await).await
 }

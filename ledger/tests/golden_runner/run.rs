@@ -127,7 +127,7 @@ impl Run {
                 let user = words.plain.get(1).map(|user| user.parse().unwrap());
                 let lane = if words.option("lane") == Some("shadow") { Lane::Shadow } else { Lane::Enforced };
                 let (tenant, named) =
-                    (Some(&tenant).filter(|_| words.plain[0] != "global"), labels::named(&words));
+                    ((words.plain[0] != "global").then_some(&tenant), labels::named(&words));
                 let subject = QuerySubject { tenant, user: user.as_ref(), labels: &named };
                 let lines = self.book.quota_part_of(subject, lane, self.now_ms, None, usize::MAX).0;
                 lines.iter().map(show::quota).collect()
@@ -174,7 +174,7 @@ impl Run {
                 let tenant = words.plain[0].parse().unwrap();
                 let user = words.plain.get(1).map(|user| user.parse().unwrap());
                 let (tenant, named) =
-                    (Some(&tenant).filter(|_| words.plain[0] != "global"), labels::named(&words));
+                    ((words.plain[0] != "global").then_some(&tenant), labels::named(&words));
                 let mut draft = self.book.draft_statements(
                     QuerySubject { tenant, user: user.as_ref(), labels: &named },
                     self.now_ms,

@@ -133,6 +133,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 
     /// Commits the joint membership, if there is one, and then the result of the change.
+    #[expect(clippy::result_large_err, reason = "it is openraft's error, and members change rarely")]
     async fn write_steps(
         &self,
         seen: MembershipVersion,

@@ -76,8 +76,8 @@ impl Key {
     /// The key as the admission takes it.
     pub(crate) fn for_admission(self) -> RequestKey {
         RequestKey::Forwarded {
-            prefix: format!("http.{}", hex::encode(&self.name)),
-            content: hex::encode(&self.content),
+            prefix: format!("http.{}", hex::encode(self.name)),
+            content: hex::encode(self.content),
         }
     }
 }

@@ -26,8 +26,8 @@ async fn any_member_tells_whose_a_secret_is_from_what_it_has_applied() {
     assert!(!client.set_credential(&set("gw1", "one")).await.unwrap().changed);
     let found = client.find_credential("one").await.unwrap();
     assert_eq!((found.id.as_str(), found.tenant.as_deref()), ("gw1", Some("acme")));
-    for member in 0..3 {
-        let stale = client.at(&cluster.configs[member].client.listen).with_stale_reads();
+    for config in &cluster.configs {
+        let stale = client.at(&config.client.listen).with_stale_reads();
         let told = eventually("the member has applied it", async || stale.find_credential("one").await.ok());
         assert_eq!(told.await, found);
         let nobody = stale.find_credential("two").await.unwrap_err();
