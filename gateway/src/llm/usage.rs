@@ -29,8 +29,18 @@ const WRITTEN: [&str; 4] =
 /// Fields that split cache write tokens by cache lifetime, and the names of the two lifetimes. Only these two lifetimes have
 /// prices.
 const LIFETIMES: [&str; 3] = ["cache_creation", "cache_creation_token_details", "cache_write_tokens_details"];
-const SHORT: [&str; 3] = ["ephemeral_5m_input_tokens", "ttl_30m_tokens", "claude_cache_creation_5_m_tokens"];
-const LONG: [&str; 3] = ["ephemeral_1h_input_tokens", "ttl_12h_tokens", "claude_cache_creation_1_h_tokens"];
+const SHORT: [&str; 4] = [
+    "ephemeral_5m_input_tokens",
+    "ephemeral_30m_input_tokens",
+    "ttl_30m_tokens",
+    "claude_cache_creation_5_m_tokens",
+];
+const LONG: [&str; 4] = [
+    "ephemeral_1h_input_tokens",
+    "ephemeral_12h_input_tokens",
+    "ttl_12h_tokens",
+    "claude_cache_creation_1_h_tokens",
+];
 
 const REASONING: [&str; 2] = ["reasoning_tokens", "thinking_tokens"];
 const AUDIO: [&str; 1] = ["audio_tokens"];

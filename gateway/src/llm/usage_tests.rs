@@ -137,6 +137,13 @@ fn proxies_that_mix_names() {
             "cache_creation_input_tokens":400,"cache_read_input_tokens":600}"#,
         TokenClasses { input: 10, cached: 600, cache_write_hour: 400, output: 50, ..Default::default() },
     );
+    // LiteLLM makes a chat's usage from that of OpenAI's Responses API.
+    check(
+        Form::Chat,
+        r#"{"completion_tokens":50,"prompt_tokens":1010,"prompt_tokens_details":{"cache_write_tokens":1000,
+            "cache_creation_token_details":{"ephemeral_30m_input_tokens":300,"ephemeral_12h_input_tokens":700}}}"#,
+        TokenClasses { input: 10, cache_write: 300, cache_write_hour: 700, output: 50, ..Default::default() },
+    );
     // new-api writes the names of both interfaces.
     check(
         Form::Responses,
