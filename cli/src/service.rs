@@ -113,19 +113,9 @@ pub fn load_config_with_defaults<C: Configuration>(
     file: Option<&Path>,
     flags: Vec<Layer>,
 ) -> Outcome<C> {
-    load_config_and_text(defaults, file, flags).map(|(config, _)| config)
-}
-
-/// As `load_config_with_defaults`, but also returns the text of the file, because a pipe can be read only once.
-pub fn load_config_and_text<C: Configuration>(
-    defaults: &C,
-    file: Option<&Path>,
-    flags: Vec<Layer>,
-) -> Outcome<(C, String)> {
     let text = file.map_or_else(|| Ok(String::new()), read)?;
-    let config = load(defaults, &text, flags)
-        .map_err(|problems| make_config_failure(Kind::Configuration, &name_of(file), &problems))?;
-    Ok((config, text))
+    load(defaults, &text, flags)
+        .map_err(|problems| make_config_failure(Kind::Configuration, &name_of(file), &problems))
 }
 
 /// Checks a configuration that this program has changed after it was loaded.

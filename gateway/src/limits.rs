@@ -231,6 +231,12 @@ pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a request waits until the provider has told the size of its containers.
 pub(crate) const CONTAINER_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The time that OpenAI's fee for a container pays for.
+pub(crate) const CONTAINER_SESSION: Duration = Duration::from_mins(20);
+
+/// How many paid containers a gateway remembers: those of 80 new ones a second, for a session.
+pub(crate) const PAID_CONTAINERS_MAX: usize = 100_000;
+
 /// Background responses that the gateway follows at the same time. Each has a task, and takes some kilobytes.
 pub const RESPONSES_MAX: u64 = 100_000;
 

@@ -181,6 +181,11 @@ impl World {
     }
 }
 
+/// Makes a gateway stop a request whose caller has left, so that a test can end an answer that never ends.
+pub fn stop_abandoned(config: &mut GatewayConfig) {
+    config.upstream.finish_abandoned_streams = Some(false);
+}
+
 impl RunningGateway {
     /// Sends a chat for a tenant or `tenant/user`. Returns the whole answer.
     pub async fn chat(&self, who: &str, more: Value) -> Answer {

@@ -56,7 +56,10 @@ fn a_gateway_says_not_ready_first_and_finishes_its_streams() {
 fn a_stream_that_is_cut_ends_with_an_error_event() {
     let folder = tempfile::tempdir().unwrap();
     let (node, provider) = (ledger(folder.path()), Provider::start());
-    let config = format!("requests.drain_ms = 1\n[upstream]\nurl = {:?}\ndialect = \"both\"\n", provider.url);
+    let config = format!(
+        "requests.drain_ms = 1\n[upstream]\nurl = {:?}\ndialect = \"both\"\nfinish_abandoned_streams = false\n",
+        provider.url
+    );
     let mut gateway = Service::gateway(folder.path(), node.address(), &config, &[]).ready();
     let orders = json!({"stand_in_stall_after": 6});
     let response = json!({"model": "large", "input": "Hello", "stream": true, "metadata": orders});

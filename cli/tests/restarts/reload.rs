@@ -79,7 +79,7 @@ fn a_signal_during_the_start_waits() {
 fn a_gateway_reloads_its_upstreams() {
     let folder = tempfile::tempdir().unwrap();
     let (node, one, two) = (ledger(folder.path()), Provider::start(), Provider::start());
-    let narrow = entry("one", &one, "slots = 1\nturn_ms = 50");
+    let narrow = entry("one", &one, "slots = 1\nturn_ms = 50\nfinish_abandoned_streams = false");
     let mut gateway = Service::gateway(folder.path(), node.address(), &narrow, &[]).ready();
     let stored = gateway.post("/v1/responses", "acme", &json!({"model": "one", "input": "Hello"})).document();
     let stalled =

@@ -192,6 +192,7 @@ impl Configuration for GatewayConfig {
             hosted: Some(Hosting::Vertex),
             other_models: Some(true),
             stream_options: Some(true),
+            finish_abandoned_streams: Some(true),
             completion_bound: Some(CompletionBound::MaxTokens),
             url_of_sdk: Some(Sdk::OpenAi),
             ..Upstream::default()

@@ -92,8 +92,9 @@ pub struct Upstream {
     pub first_content_ms: u64,
     /// How long a stream without content is held back, so that another upstream can still answer, ms.
     pub hold_back_ms: u64,
-    /// Whether a stream is read to its end after its caller has left, so that the reported usage is booked.
-    pub finish_abandoned_streams: bool,
+    /// Whether an answer is read to its end after its caller has left, so that the reported usage is booked. `None`: if it costs a
+    /// budget something, and has no remote tools.
+    pub finish_abandoned_streams: Option<bool>,
     /// The longest wait before one retry here, after a failure that has cost nothing, ms. 0: no retry.
     pub retry_wait_ms_max: u64,
     /// Refusals that send a request to the next upstream: error codes, statuses, or beginnings of messages.
@@ -165,14 +166,15 @@ impl Default for Upstream {
             waiting_max: 4_096,
             turn_ms: 30_000,
             connect_ms: 5_000,
-            first_byte_ms: 300_000,
+            // Models think silently, before an answer and in the middle of a stream.
+            first_byte_ms: 600_000,
             first_content_ms: 0,
             hold_back_ms: crate::limits::OPENING_TIMEOUT.as_millis() as u64,
-            finish_abandoned_streams: false,
+            finish_abandoned_streams: None,
             retry_wait_ms_max: 0,
             failover_errors: Vec::new(),
             alert_after_ms: 60_000,
-            pause_ms: 120_000,
+            pause_ms: 600_000,
             answer_bytes_max: 64 << 20,
         }
     }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::client::{chat, read};
 use crate::cluster::eventually;
-use crate::world::{World, plan};
+use crate::world::{World, plan, stop_abandoned};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: day } }\n";
 
@@ -124,7 +124,7 @@ async fn a_question_without_an_answer_is_charged_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_stops_waiting_and_asks_again_pays_for_each_attempt() {
     let world = World::new(&plan("", TOKENS_AND_REQUESTS)).await;
-    let gateway = world.gateway("a", |_| {}).await;
+    let gateway = world.gateway("a", stop_abandoned).await;
     let slow = chat(json!({"max_tokens": 500, "metadata": {"stand_in_stall_after": 0}}));
     let mut charged = Vec::new();
     for attempt in 1..=3 {
@@ -157,6 +157,7 @@ async fn bodies_get_memory_or_wait() {
     let adjust = |config: &mut GatewayConfig| {
         (config.requests.body_bytes_max, config.requests.bodies_bytes_max) = (100_000, 100_000);
         (config.upstream.slots, config.requests.arrival_ms) = (1, 500);
+        stop_abandoned(config);
     };
     let gateway = world.gateway("a", adjust).await;
     let first = chat(json!({"stream": true, "max_tokens": 9, "metadata": {"stand_in_stall_after": 2}}));
@@ -188,7 +189,10 @@ async fn who_does_not_read_holds_up_nobody_for_long() {
         "  tokens: { scope: tenant, unit: tokens, period: { limit: unlimited, every: day } }\n",
     ))
     .await;
-    let adjust = |config: &mut GatewayConfig| (config.upstream.slots, config.requests.unread_ms) = (1, 200);
+    let adjust = |config: &mut GatewayConfig| {
+        (config.upstream.slots, config.requests.unread_ms) = (1, 200);
+        stop_abandoned(config);
+    };
     let gateway = world.gateway("a", adjust).await;
     // More than all buffers hold.
     let endless =
@@ -357,8 +361,12 @@ async fn an_open_route_lets_through_what_has_waited_for_its_turn() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_busy_upstream_is_shared_and_refuses_when_nobody_can_wait() {
     let world = World::new(&plan("", TOKENS)).await;
-    let gateway =
-        world.gateway("a", |config| (config.upstream.slots, config.upstream.turn_ms) = (1, 100)).await;
+    let gateway = world
+        .gateway("a", |config| {
+            (config.upstream.slots, config.upstream.turn_ms) = (1, 100);
+            stop_abandoned(config);
+        })
+        .await;
     let slow = chat(json!({"stream": true, "max_tokens": 100, "metadata": {"stand_in_stall_after": 2}}));
     let running = gateway.begin("acme", &[], &slow).await;
     let busy = gateway.chat("beta", json!({"max_tokens": 9})).await;

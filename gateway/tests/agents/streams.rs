@@ -12,7 +12,7 @@ use crate::capacity::guide::name_upstream;
 use crate::client::read;
 use crate::cluster::eventually;
 use crate::record::rows;
-use crate::world::{RunningGateway, World, plan};
+use crate::world::{RunningGateway, World, plan, stop_abandoned};
 
 const MONEY: &str = "  money: { scope: tenant, unit: micros, period: { limit: 100 EUR, every: lifetime } }\n";
 
@@ -52,8 +52,14 @@ async fn a_lost_stream_pays_for_one_minute_and_a_lost_response_its_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_who_leaves_before_any_content_pays_for_one_minute() {
-    let (world, gateway) = start().await;
+async fn a_stream_that_is_stopped_before_any_content_pays_for_one_minute() {
+    let world = World::new(&(plan("", MONEY) + PRICES)).await;
+    let gateway = world
+        .gateway("a", |config| {
+            name_upstream("anthropic")(config);
+            stop_abandoned(config);
+        })
+        .await;
     let late = with_order(turn("opus", 100_000), "delay_ms", 50_000);
     let is_sent = eventually("the provider has it", async || (world.seen.count() == 1).then_some(()));
     tokio::select! {

@@ -10,7 +10,7 @@ use super::guide::{
 };
 use crate::client::{Answer, chat, read};
 use crate::cluster::Cluster;
-use crate::world::{RunningGateway, World, plan};
+use crate::world::{RunningGateway, World, plan, stop_abandoned};
 
 const RATE: &str = "team-tokens";
 const BUDGET: &str = "  budget: { scope: tenant, unit: tokens, period: { limit: 9_000_000, every: year } }\n";
@@ -33,7 +33,12 @@ async fn chat_without_wait(gateway: &RunningGateway, more: Value) -> Answer {
 #[tokio::test(flavor = "multi_thread")]
 async fn four_agents_fit_a_teams_rate_and_the_budget_counts_all_their_tokens() {
     let world = make_world().await;
-    let gateway = world.gateway("a", name_upstream("anthropic")).await;
+    let gateway = world
+        .gateway("a", |config| {
+            name_upstream("anthropic")(config);
+            stop_abandoned(config);
+        })
+        .await;
     let turn = agent_turn();
     for response in join_all((0..8).map(|turn_number| begin_turn(&gateway, turn_number % 4, &turn))).await {
         assert!(read(response).await.is_whole);

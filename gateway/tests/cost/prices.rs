@@ -3,6 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{CHAT, MESSAGES, ask, before_echo, usage};
+use crate::client::Answer;
+use crate::world::{RunningGateway, World};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_model_that_answers_is_paid_and_the_dearest_is_held() {
@@ -103,30 +105,71 @@ async fn a_long_document_does_not_pass_on_a_small_budget() {
     assert_eq!(ask(&gateway, "poor", MESSAGES, request, usage(280_000, 1, json!({}))).await.status, 429);
 }
 
+/// Sends a request with these tools, whose response has used a container. Returns the answer and the fee beside its tokens.
+async fn use_container(
+    world: &World,
+    gateway: &RunningGateway,
+    tenant: &str,
+    tools: Value,
+    container: &str,
+) -> (Answer, u64) {
+    let before = world.used(tenant, "money").await;
+    let mut answer = usage(100, 100, json!({}));
+    answer["output"] = json!([{"type": "code_interpreter_call", "container_id": container}]);
+    let request = json!({"model": "small", "input": "", "max_output_tokens": 16, "tools": tools});
+    let answer = ask(gateway, tenant, "/v1/responses", request, answer).await;
+    (answer, (world.used(tenant, "money").await - before).saturating_sub(600))
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_that_is_named_by_id_is_held_and_paid_by_its_size() {
     let (world, gateway) = before_echo(|_| {}).await;
-    let run = async |tenant: &str, tools: Value, container: &str| {
-        let mut answer = usage(100, 100, json!({}));
-        answer["output"] = json!([{"type": "code_interpreter_call", "container_id": container}]);
-        let request = json!({"model": "small", "input": "", "max_output_tokens": 16, "tools": tools});
-        ask(&gateway, tenant, "/v1/responses", request, answer).await
-    };
-    for (tenant, container, status, fee) in
-        [("acme", "cntr_64g", 200, 192_600), ("beta", "expired", 200, 3_600), ("poor", "cntr_4g", 429, 0)]
-    {
-        let made: Value = serde_json::from_str(&run(tenant, json!([]), container).await.text).unwrap();
-        let id = &made["output"][0]["container_id"];
-        for tool in [
-            json!({"type": "code_interpreter", "container": id}),
-            json!({"type": "shell", "environment": {"type": "container_reference", "container_id": id}}),
+    let tools: [fn(&Value) -> Value; 2] = [
+        |id| json!([{"type": "code_interpreter", "container": id}]),
+        |id| json!([{"type": "shell", "environment": {"type": "container_reference", "container_id": id}}]),
+    ];
+    for (kind, make_tools) in tools.into_iter().enumerate() {
+        for (tenant, container, status, fee) in [
+            (format!("acme-{kind}"), "cntr_64g", 200, 63 * 3_000),
+            (format!("beta-{kind}"), "expired", 200, 0),
+            ("poor".to_owned(), "cntr_4g", 429, 0),
         ] {
-            let before = world.used(tenant, "money").await;
-            assert_eq!(run(tenant, json!([tool]), container).await.status, status, "{tool}");
-            assert_eq!(world.used(tenant, "money").await - before, fee, "{tool}");
-            if status == 429 {
-                break;
-            }
+            // This response pays for 1 GB, since its request does not say the size.
+            let (made, _) = use_container(&world, &gateway, &tenant, json!([]), container).await;
+            let made: Value = serde_json::from_str(&made.text).unwrap();
+            let tools = make_tools(&made["output"][0]["container_id"]);
+            let (answer, paid) = use_container(&world, &gateway, &tenant, tools, container).await;
+            assert_eq!((answer.status.as_u16(), paid), (status, fee), "{tenant}");
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hosted_shell_holds_its_containers_fee_and_a_local_one_has_none() {
+    let (_world, gateway) = before_echo(|_| {}).await;
+    for (environment, status) in [
+        (json!({"type": "container_auto", "memory_limit": "64g"}), 429),
+        (json!({"type": "local"}), 200),
+        (Value::Null, 200),
+    ] {
+        let tools = json!([{"type": "shell", "environment": environment}]);
+        let request = json!({"model": "small", "input": "", "max_output_tokens": 16, "tools": tools});
+        let answer = ask(&gateway, "poor", "/v1/responses", request, usage(1, 1, json!({}))).await;
+        assert_eq!(answer.status, status, "{environment}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn turns_in_one_container_pay_its_fee_once() {
+    let (world, gateway) = before_echo(|_| {}).await;
+    let tools = json!([{"type": "code_interpreter", "container": {"type": "auto", "memory_limit": "4g"}}]);
+    for (tenant, container, fee) in [
+        ("acme", "one", 12_000),
+        ("acme", "one", 0),
+        ("acme", "two", 12_000),
+        ("beta", "one", 12_000),
+        ("acme", "one", 0),
+    ] {
+        assert_eq!(use_container(&world, &gateway, tenant, tools.clone(), container).await.1, fee);
     }
 }

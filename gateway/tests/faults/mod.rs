@@ -41,6 +41,8 @@ const OVERLOADED: &str = r#"{"type":"error","error":{"type":"overloaded_error","
 const CUT: &str = "cut";
 const STALL: &str = "stall";
 const WAIT: &str = "wait";
+/// The same as `WAIT`, in a body that is no stream.
+const THINK: &str = "think";
 
 /// The tokens of `USAGE`, and the limit of each request.
 const USED: u64 = 6_010;
@@ -115,6 +117,10 @@ async fn send(part: String) -> std::io::Result<String> {
         }
         STALL => std::future::pending().await,
         WAIT => tokio::time::sleep(Duration::from_millis(100)).await,
+        THINK => {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            return Ok(" ".to_owned());
+        }
         _ => return Ok(part),
     }
     Ok(": waiting\n\n".to_owned())

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{CHAT, GOOD, Provider, ROLE, STALL, WAIT, WORD, events, is_good, request, whole, world};
 use crate::client::{chat, read};
 use crate::cluster::TIMEOUT;
-use crate::world::{RunningGateway, World, plan};
+use crate::world::{RunningGateway, World, plan, stop_abandoned};
 
 const KEEP_ALIVE: &str = ": keep-alive\n";
 const ACME: &[(&str, &str)] = &[("x-tenant", "acme")];
@@ -80,7 +80,10 @@ async fn a_stream_without_headers_begins_early_and_still_fails_over() {
 
     // A caller that leaves frees its request, and one that wants no stream gets none.
     let gateway = world
-        .gateway("b", |config| (config.requests.stream_head_ms, config.requests.keep_alive_ms) = (1, 10))
+        .gateway("b", |config| {
+            (config.requests.stream_head_ms, config.requests.keep_alive_ms) = (1, 10);
+            stop_abandoned(config);
+        })
         .await;
     let never = chat(json!({"stream": true, "max_tokens": 9, "metadata": {"stand_in_stall_after": 0}}));
     let mut stream = tokio::time::timeout(TIMEOUT, gateway.begin("beta", &[], &never)).await.unwrap();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{assert_refused, paid, upload, world};
 use crate::client::Answer;
 use crate::cluster::eventually;
-use crate::world::{RunningGateway, World, plan};
+use crate::world::{RunningGateway, World, plan, stop_abandoned};
 
 const IMAGES: &str = "/v1/images/generations";
 const SPEECH: &str = "/v1/audio/speech";
@@ -105,7 +105,7 @@ async fn a_picture_without_a_model_gets_none() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_abandoned_picture_is_booked_until_the_budget_refuses() {
     let world = world().await;
-    let gateways = [world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await];
+    let gateways = [world.gateway("a", stop_abandoned).await, world.gateway("b", stop_abandoned).await];
     // 2 EUR each, of 10.
     let body = json!({"model": "dall-e-3", "prompt": "a", "n": 50, "metadata": {"stand_in_stall_after": 0}});
     for (attempt, gateway) in (1..=5).zip(gateways.iter().cycle()) {
@@ -172,9 +172,23 @@ async fn an_upload_has_the_limits_of_its_model_under_every_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_that_hangs_up_pays_the_hold_and_a_failed_request_is_free() {
+async fn a_stream_of_pictures_is_read_to_its_end_after_its_caller_has_left() {
     let world = world().await;
     let gateway = world.gateway("a", |_| {}).await;
+    let order = json!({"stand_in_tokens_per_s": 4});
+    let body = json!({"model": "dall-e-3", "prompt": "a", "n": 2, "stream": true, "metadata": order});
+    let begun = gateway.send("POST", IMAGES, &[("x-tenant", "acme")], body.to_string()).await;
+    let id = begun.headers()["x-holdfast-reservation"].to_str().unwrap().parse().unwrap();
+    drop(begun);
+    assert_eq!(world.used("acme", "money").await, 80_000);
+    let holdfast_client::Done::Receipt(receipt) = world.ledger.get(id).await.unwrap().done else { panic!() };
+    assert!(receipt.extras.as_ref().is_none_or(|extras| extras.estimate.is_none()), "{receipt:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_request_pays_the_hold_and_a_failed_one_is_free() {
+    let world = world().await;
+    let gateway = world.gateway("a", stop_abandoned).await;
     let body =
         |order: Value| json!({"model": "dall-e-3", "prompt": "a", "n": 2, "stream": true, "metadata": order});
     let stalled = body(json!({"stand_in_stall_after": 2})).to_string();

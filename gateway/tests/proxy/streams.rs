@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Answer, chat};
 use crate::cluster::eventually;
-use crate::world::{World, plan};
+use crate::world::{World, plan, stop_abandoned};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100_000, every: day } }\n";
 
@@ -125,9 +125,9 @@ async fn without_usage_the_answer_counts() {
 
 /// The caller hangs up.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_hangs_up_pays_for_what_ran() {
+async fn a_stopped_stream_pays_for_what_ran() {
     let world = World::new(&plan("", TOKENS)).await;
-    let gateway = world.gateway("a", |_| {}).await;
+    let gateway = world.gateway("a", stop_abandoned).await;
     let long = json!({"stream": true, "max_tokens": 4000, "metadata": {"stand_in_tokens_per_s": 200, "stand_in_tokens": 4000}});
     let mut answer = gateway.begin("acme", &[], &chat(long)).await.into_body();
     for _ in 0..10 {

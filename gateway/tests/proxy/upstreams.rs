@@ -71,6 +71,7 @@ async fn the_model_and_the_api_choose_the_upstream() {
     (second.dialect, second.api_key_env) = (Dialect::Anthropic, "PATH".into());
     let mut third = local.named("local", &["small", "llama-*"]);
     (third.dialect, third.slots, third.turn_ms) = (Dialect::Both, 1, 100);
+    third.finish_abandoned_streams = Some(false);
     let spare = openai.named("spare", &["llama-*"]);
     let gateway = gateway(&world, "a", vec![first, second, third, spare]).await;
 

@@ -38,6 +38,9 @@ const OF_CALLS: &[(&str, CallTest)] = &[
     ("a caller leaves a running attempt", |_, trace| {
         trace.call.reply == Reply::HungUp && !trace.attempts.is_empty()
     }),
+    ("a caller leaves a whole answer unread", |evidence, trace| {
+        trace.find_abandoned(evidence.first_setup()).is_some()
+    }),
     ("a caller leaves a line", |evidence, trace| {
         trace.call.reply == Reply::HungUp && trace.attempts.is_empty() && evidence.may_wait(trace)
     }),

@@ -51,7 +51,8 @@ def test_each_request_has_one_line(start, poor):
 
 
 def test_a_line_shows_the_wait_for_a_slot_and_a_caller_who_has_left(start):
-    gateway = start(f'{AS_JSON}[[upstreams]]\nname = "narrow"\nurl = "{tenants.UPSTREAM}"\nslots = 1\nwaiting_max = 1')
+    stops = "finish_abandoned_streams = false"
+    gateway = start(f'{AS_JSON}[[upstreams]]\nname = "narrow"\nurl = "{tenants.UPSTREAM}"\nslots = 1\nwaiting_max = 1\n{stops}')
     body = json.dumps({"model": "large", "messages": [], "max_tokens": 9, "metadata": {"stand_in_delay_ms": 20_000}})
     host, port = gateway.address.split(":")
     with ThreadPoolExecutor() as pool:
@@ -75,7 +76,7 @@ def test_a_line_shows_the_wait_for_a_slot_and_a_caller_who_has_left(start):
 def test_the_outcome_says_who_has_ended_a_stream(start):
     gateway = start(AS_JSON)
     cut, failed = (gateway.chat(orders={f"stand_in_{order}_after": 5}, stream=True) for order in ["cut", "error"])
-    orders = {"stand_in_tokens": 500, "stand_in_tokens_per_s": 50}
+    orders = {"stand_in_tokens": 100, "stand_in_tokens_per_s": 50}
     body = json.dumps({"model": "large", "messages": [], "max_tokens": 500, "stream": True, "metadata": orders})
     url = f"http://{gateway.address}/v1/chat/completions"
     with urllib.request.urlopen(urllib.request.Request(url, body.encode(), {"X-Tenant": "traced"})) as left:

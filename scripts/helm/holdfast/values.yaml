@@ -98,7 +98,6 @@ gateway:
     name = "openai"
     url = "https://api.openai.com/v1"
     api_key_env = "OPENAI_API_KEY"
-    finish_abandoned_streams = true
   # A secret whose keys become variables, such as OPENAI_API_KEY.
   secret: holdfast-providers
   # The pods' service account, for an upstream with `identity`. See "Cloud identities" in docs/operate/kubernetes.md.

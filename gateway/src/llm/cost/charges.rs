@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::extras::container_gigabytes;
 use super::refusals::{Cause, Refusals};
 use super::{CODE_RUNS, COMPLETION_WINDOW, FILE_SEARCHES, IMAGES, WEB_SEARCHES};
 use crate::llm::answer::AnswerMetadata;
@@ -76,6 +77,9 @@ pub(crate) struct Charges {
     /// A container has one fee, however often it runs code.
     #[serde(skip)]
     containers: BTreeSet<String>,
+    /// The gigabytes of these containers that earlier answers have paid for.
+    #[serde(skip)]
+    pub(super) paid_gigabytes: u64,
     /// Only messages have them, and the journal stores none.
     #[serde(skip)]
     pub(super) refusals: Refusals,
@@ -261,6 +265,7 @@ impl Charges {
             raise(&mut self.counted, name, *count);
         }
         self.options.append(&mut output_charges.options);
+        self.containers.append(&mut output_charges.containers);
         let tools = metadata
             .tool_usage
             .and_then(|tools| parse_abridged(tools.get().as_bytes()))
@@ -309,6 +314,15 @@ impl Charges {
         *self.counted.entry(quantity.to_owned()).or_default() += 1;
         self.choose("quality", item.quality.as_str());
         self.choose("size", item.size.as_str());
+    }
+
+    /// Passes the id and the gigabytes of each container to `pay`, which returns how many of them are paid already. Those are not
+    /// billed. `requested` has the size that the request names.
+    pub(crate) fn deduct_containers(&mut self, requested: &Metered, mut pay: impl FnMut(&str, u64) -> u64) {
+        // Anthropic's fee is for the minutes of one message, and its blocks name no container.
+        let ids = self.containers.iter().filter(|id| *id != SERVER_TOOL_USE);
+        self.paid_gigabytes =
+            ids.map(|id| pay(id, container_gigabytes(requested))).fold(0, u64::saturating_add);
     }
 
     /// Reads a usage. Its numbers are cumulative.

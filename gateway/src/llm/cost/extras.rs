@@ -51,6 +51,8 @@ struct Entry {
     size: Value,
     memory_limit: Value,
     container_id: Value,
+    /// Whether it runs in a container of the provider. A shell can also run at the caller.
+    is_hosted: bool,
 }
 
 fn entries<'a>(body: &'a Body, field: &str) -> impl Iterator<Item = Entry> + use<'a> {
@@ -63,6 +65,8 @@ fn entry(text: &str) -> Entry {
     for (name, value) in members(text) {
         if matches!(name.as_str(), "container" | "environment") {
             entry.memory_limit = find_members(value, CONTAINER_MEMORY).last().map(scalar).unwrap_or_default();
+            entry.is_hosted = value.starts_with('{')
+                && find_members(value, "type").last().map(scalar).is_none_or(|kind| kind != "local");
             entry.container_id = scalar(find_members(value, "container_id").last().unwrap_or(value));
         }
         *match name.as_str() {
@@ -96,11 +100,21 @@ pub(crate) fn list_container_ids(body: &Body) -> BTreeSet<String> {
     tools(body).filter_map(|tool| tool.container_id.as_str().map(str::to_owned)).collect()
 }
 
-/// A container counts once for each gigabyte of its memory, as in OpenAI's prices.
-pub(super) fn scale_containers(quantities: &mut BTreeMap<String, u64>, requested: &Metered) {
-    if let Some((containers, gigabytes)) = quantities.get_mut(CODE_RUNS).zip(find_gigabytes(requested)) {
-        *containers = containers.saturating_mul(gigabytes.max(1));
+/// A container counts once for each gigabyte of its memory, as in OpenAI's prices. `paid_gigabytes` of all are left out.
+pub(super) fn scale_containers(
+    quantities: &mut BTreeMap<String, u64>,
+    requested: &Metered,
+    paid_gigabytes: u64,
+) {
+    if let Some(containers) = quantities.get_mut(CODE_RUNS) {
+        *containers =
+            containers.saturating_mul(container_gigabytes(requested)).saturating_sub(paid_gigabytes);
     }
+}
+
+/// The size of each container of a request.
+pub(super) fn container_gigabytes(requested: &Metered) -> u64 {
+    find_gigabytes(requested).unwrap_or(1).max(1)
 }
 
 fn includes_code_execution(tool_kind: &str) -> bool {
@@ -180,14 +194,18 @@ impl RequestExtras {
             } else if tool.container_id.is_string() && reused_gigabytes.is_none() {
                 self.assumed.options.insert(CONTAINER.to_owned(), REUSED.to_owned());
             }
-            let Some((_, quantity)) = TOOLS.iter().find(|(stem, _)| kind.starts_with(stem)) else { continue };
-            self.most.quantities.insert((*quantity).to_owned(), to_whole_number(&tool.max_uses).unwrap_or(1));
+            let of_kind =
+                TOOLS.iter().find(|(stem, _)| kind.starts_with(stem)).map(|(_, quantity)| *quantity);
+            let Some(quantity) = of_kind.or((kind == "shell" && tool.is_hosted).then_some(CODE_RUNS)) else {
+                continue;
+            };
+            self.most.quantities.insert(quantity.to_owned(), to_whole_number(&tool.max_uses).unwrap_or(1));
             self.choose("search_context_size", &tool.search_context_size);
             self.choose("quality", &tool.quality);
             self.choose("size", &tool.size);
             self.choose(IMAGE_MODEL, &tool.model);
         }
-        scale_containers(&mut self.most.quantities, &self.assumed);
+        scale_containers(&mut self.most.quantities, &self.assumed, 0);
     }
 
     fn choose(&mut self, option: &str, value: &Value) {

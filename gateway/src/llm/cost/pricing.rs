@@ -149,7 +149,7 @@ impl<'a> Pricing<'a> {
         let mut used =
             Metered { tokens: main_tokens, options: charges.options.clone(), ..self.assumed.clone() };
         used.quantities.extend(charges.counted.clone());
-        scale_containers(&mut used.quantities, self.assumed);
+        scale_containers(&mut used.quantities, self.assumed, charges.paid_gigabytes);
         used.quantities.extend(charges.quantities.clone());
         let container = self.assumed.options.get(CONTAINER).map(String::as_str);
         if container == Some(FREE) {

@@ -103,6 +103,7 @@ async fn send(
     if !span.is_disabled() {
         describe(&relay, &span, began, result.outcome, &result.last);
     }
+    let is_cut_by_gateway = relay.is_cut_by_gateway;
     // The attempt has only said that its usage is unknown.
     if result.ending.estimated && result.ending.actual.is_empty() {
         result.ending = round.tally.record_sent_request();
@@ -112,6 +113,10 @@ async fn send(
         {
             result.ending.actual = charge.compute();
         }
+    } else if result.ending.estimated && is_cut_by_gateway {
+        // The visible output says nothing about the reasoning, so the stream pays no less than a lost one.
+        let lost = stream_charge.map_or(round.tally.below_hold, |charge| charge.compute());
+        round.tally.raise_estimate(&mut result.ending, lost);
     }
     if let Some(name) = upstream.label() {
         routed.services().metrics.count_attempt(name, result.outcome.label());
@@ -154,6 +159,9 @@ fn open_relay<'a>(
         memory: &mut incoming.memory,
         position,
         may_run_twice: round.may_run_twice,
+        has_remote_tools: round.has_remote_tools,
+        costs_budget: round.costs_budget,
+        is_cut_by_gateway: false,
         unreported: 0,
         stored: round.stored.as_deref_mut(),
         tally: &mut round.tally,

@@ -3,7 +3,7 @@
 //! This counts more failures than the circuit breaker does. A caller who provokes one of them can cause an alert, but cannot move
 //! other tenants' requests.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::llm::is_error;
 use crate::proxy::relay::attempt::Relay;
@@ -18,13 +18,15 @@ pub(super) fn record_health(relay: &Relay<'_>, upstream: &Upstream, result: &Att
     let has_own_key = upstream.has_key_of(relay.tenant);
     let runs_model = relay.parsed.runs_model();
     let latency = relay.tally.first_token.unwrap_or(now).saturating_duration_since(began);
-    // If a provider hangs, most callers leave long before the gateway's own timeout.
-    let hang_threshold = Duration::from_millis(upstream.config.alert_after_ms / 3);
-    let has_hung =
-        !hang_threshold.is_zero() && latency >= hang_threshold && relay.tally.first_token.is_none();
+    // A whole response shows that the upstream works, even if its caller has left.
+    let reply = if matches!(result.last, ReplyTail::Whole { .. }) {
+        RequestOutcome::Done
+    } else {
+        result.last.outcome()
+    };
     // The first value is how the attempt has ended at the upstream, the second how the reply to the caller ends. An arm
     // that gives a reason counts as a failure.
-    let reason = match (result.outcome, result.last.outcome()) {
+    let reason = match (result.outcome, reply) {
         // A problem with one tenant's own key or account says nothing about the upstream.
         (Outcome::Failed(reason), _) if has_own_key && reason.is_of_account() => return,
         (Outcome::Failed(_), _) if status == 0 && upstream.lacks_credential(relay.tenant) => {
@@ -33,7 +35,7 @@ pub(super) fn record_health(relay: &Relay<'_>, upstream: &Upstream, result: &Att
         _ if status == 404 && is_wrong_url(relay, &result.last) => FailureReason::Error,
         (Outcome::Failed(reason) | Outcome::Declined(reason @ FailureReason::Late), _) => reason,
         (Outcome::Declined(reason), _) if status == 403 && !has_own_key => reason,
-        (_, RequestOutcome::HungUp) if has_hung => FailureReason::Late,
+        (_, RequestOutcome::HungUp) if relay.has_hung(upstream, began) => FailureReason::Late,
         (Outcome::Answered, RequestOutcome::BrokenOff) => FailureReason::BrokenOff,
         (Outcome::Answered, RequestOutcome::Done) if (200..300).contains(&status) => {
             return upstream.health().record_success(now, Success { latency, has_own_key, runs_model });

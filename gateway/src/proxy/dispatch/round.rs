@@ -39,6 +39,9 @@ pub(super) struct Round {
     pub(super) parsed: ParsedRequest,
     pub(super) body: UpstreamBody,
     pub(super) may_run_twice: bool,
+    pub(super) has_remote_tools: bool,
+    /// Whether a budget counts its tokens, or money that it may cost.
+    pub(super) costs_budget: bool,
     pub(super) tally: UsageTally,
     pub(super) reply: ReplyContext,
     pub(super) stored: Option<Box<StoredCall>>,

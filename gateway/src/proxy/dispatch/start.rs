@@ -43,6 +43,7 @@ pub(super) enum Start {
 struct FinalBody {
     body: UpstreamBody,
     may_run_twice: bool,
+    has_remote_tools: bool,
     /// The tokens that the completion was shortened to.
     granted: Option<u64>,
     is_degraded: bool,
@@ -74,7 +75,7 @@ pub(super) async fn start(
             return Start::Cancelled(setback);
         }
     };
-    let FinalBody { body, may_run_twice, granted, is_degraded, quota } = body;
+    let FinalBody { body, may_run_twice, has_remote_tools, granted, is_degraded, quota } = body;
     let GroupRequest { group, request, parsed, price, mut stored, is_lowered, .. } = admitted.own;
 
     if let Some(stored) = &mut stored {
@@ -126,6 +127,8 @@ pub(super) async fn start(
         parsed,
         body,
         may_run_twice,
+        has_remote_tools,
+        costs_budget: policy.costs_budget(&request),
         tally,
         reply,
         stored,
@@ -187,6 +190,7 @@ fn make_body(
         admitted.own.parsed.estimate_changed_body();
     }
     let may_run_twice = admitted.own.parsed.may_run_twice(&routed.incoming.head.method);
+    let has_remote_tools = admitted.own.parsed.has_remote_tools();
     Ok(FinalBody {
         // A request that runs without the ledger is not counted.
         quota: admitted.grant.backing.id().and_then(|_| {
@@ -199,6 +203,7 @@ fn make_body(
         }),
         body: UpstreamBody::take(&mut admitted.own.parsed)?,
         may_run_twice,
+        has_remote_tools,
         granted,
         is_degraded,
     })

@@ -35,7 +35,8 @@ use crate::proxy::services::Services;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::tally::UsageTally;
 use crate::upstream::{
-    AcceptedFields, FailureReason, NoAnswer, RequestKind, Upstream, collect, is_optional_call, may_lack_path,
+    AcceptedFields, FailureCause, FailureReason, NoAnswer, RequestKind, Upstream, collect, is_optional_call,
+    may_lack_path,
 };
 
 /// What one attempt uses of its request.
@@ -61,6 +62,12 @@ pub(crate) struct Relay<'a> {
     pub(crate) position: AttemptPosition,
     /// Whether it does no harm if two upstreams run the request.
     pub(crate) may_run_twice: bool,
+    /// See [`ParsedRequest::has_remote_tools`].
+    pub(crate) has_remote_tools: bool,
+    /// Whether a budget counts the request's tokens, or money that it may cost.
+    pub(crate) costs_budget: bool,
+    /// Set if the gateway has ended a stream that had begun: at a timeout, or to stop its remote tools.
+    pub(crate) is_cut_by_gateway: bool,
     /// An estimate of the tokens that a stream has written and not reported.
     pub(crate) unreported: u64,
     pub(crate) stored: Option<&'a mut StoredCall>,
@@ -136,7 +143,7 @@ impl Relay<'_> {
             biased;
             sent = timeout(head_timeout, upstream.send(self.head, body.clone(), self.tenant, self.api)) => sent,
             // The request may still run upstream, and its usage is unknown.
-            () = caller.closed(), if !self.outlives_caller(upstream) => {
+            () = self.wait_until_abandoned(&mut caller, upstream, began) => {
                 return Outcome::GivenUp.into_attempt_result((OperationEnd::guessed(Amounts::NONE), ReplyTail::Nobody));
             }
             () = services.cut.cancelled() => return Outcome::GivenUp.into_charged_failure(ErrorAnswer::stopping()).into_attempt_result(caller),
@@ -222,12 +229,43 @@ impl Relay<'_> {
         }
     }
 
-    /// Whether the request goes on if its caller leaves. The gateway can ask for a background response, but only by the id in its answer.
+    /// Whether the request goes on if its caller leaves. Only the end of an answer reports its usage, so that is the default.
+    /// But remote tools must stop acting, and a request that costs nothing should free its slot.
     pub(super) fn outlives_caller(&self, upstream: &Upstream) -> bool {
-        self.parsed.is_background
-            || (self.parsed.streams
-                && self.parsed.media.is_none()
-                && upstream.config.finish_abandoned_streams)
+        // The gateway can ask for a background response, but only by the id in its answer.
+        if self.parsed.is_background {
+            return true;
+        }
+        let by_default = self.costs_budget && !self.has_remote_tools;
+        self.kind.runs_model && upstream.config.finish_abandoned_streams.unwrap_or(by_default)
+    }
+
+    /// Returns when the caller has left, unless the request goes on without it.
+    async fn wait_until_abandoned(&self, caller: &mut ResponseSender, upstream: &Upstream, began: Instant) {
+        caller.closed().await;
+        if self.outlives_caller(upstream) {
+            self.record_hang(upstream, began);
+            std::future::pending().await
+        }
+    }
+
+    /// Whether the attempt has waited for its first token so long that a caller who leaves says something about the upstream.
+    pub(crate) fn has_hung(&self, upstream: &Upstream, began: Instant) -> bool {
+        let threshold = Duration::from_millis(upstream.config.alert_after_ms / 3);
+        !threshold.is_zero() && began.elapsed() >= threshold && self.tally.first_token.is_none()
+    }
+
+    /// Called when the caller of a request that goes on has left. If a provider hangs, most callers leave long before the gateway's own
+    /// timeout, and the alert should not wait for that.
+    pub(super) fn record_hang(&self, upstream: &Upstream, began: Instant) {
+        if self.has_hung(upstream, began) {
+            let cause = FailureCause {
+                reason: FailureReason::Late,
+                status: self.tally.trail.status,
+                runs_model: true,
+            };
+            upstream.health().record_failure(Instant::now(), cause);
+        }
     }
 
     /// Frees the memory of a body that is not sent again.
@@ -259,7 +297,7 @@ impl Relay<'_> {
         let body = tokio::select! {
             biased;
             body = collect(body, &upstream.config) => body,
-            () = caller.closed(), if !self.parsed.is_background => {
+            () = caller.closed(), if !self.outlives_caller(upstream) => {
                 let ending = refusal_ending.unwrap_or(OperationEnd::guessed(Amounts::NONE));
                 return Outcome::GivenUp.into_attempt_result((ending, ReplyTail::Nobody));
             }
@@ -367,7 +405,7 @@ impl Relay<'_> {
         }
         Ok(match &self.parsed.media {
             Some(media) => self.tally.record_media_body(media, headers, body),
-            None => self.tally.record_body(body),
+            None => self.tally.record_body(body, &self.services.paid_containers),
         })
     }
 }

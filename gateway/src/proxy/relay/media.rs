@@ -39,7 +39,7 @@ impl Relay<'_> {
         self.record_answer(upstream);
         self.free_body();
         let Some(media) = self.parsed.media.take() else {
-            let last = self.pass_bytes(answer, caller, upstream, |_| {}).await;
+            let (last, _) = self.pass_bytes(answer, caller, upstream, false, |_| {}).await;
             return Outcome::Answered.into_attempt_result((OperationEnd::used(Amounts::NONE), last));
         };
 
@@ -66,10 +66,10 @@ impl Relay<'_> {
                 sound.take_if(|kept| kept.len() > EVENT_BYTES_MAX);
             }
         };
-        let mut last = self.pass_bytes(answer, caller, upstream, inspect).await;
+        let reads_to_end = !is_cost_known && self.outlives_caller(upstream);
+        let (mut last, is_whole) = self.pass_bytes(answer, caller, upstream, reads_to_end, inspect).await;
 
         // Read what remains, and book the usage.
-        let is_whole = matches!(last, ReplyTail::Stream { is_whole: true, .. });
         let unfinished = events.rest();
         media_answer.read_event(&media, &data_of(&unfinished).unwrap_or_default());
         if let Some(sound) = sound
@@ -93,7 +93,8 @@ impl Relay<'_> {
             *rest = format!(": {COST}: {cost}\n").into();
         }
         // After a part of an event, the caller could not read an error event.
-        let is_cut = !is_whole && has_events && unfinished.is_empty();
+        let is_cut =
+            matches!(last, ReplyTail::Stream { is_whole: false, .. }) && has_events && unfinished.is_empty();
         Outcome::Answered.into_attempt_result(match last {
             ReplyTail::Stream { parts, rest, .. } if is_cut && is_uncompressed => {
                 (ending, self.cut(parts, &rest, &[]))
@@ -103,25 +104,30 @@ impl Relay<'_> {
     }
 
     /// Passes a body on unchanged, and shows each piece to `inspect`. The body ends for the caller when the result is delivered.
+    /// With `reads_to_end`, `inspect` gets the whole body even if the caller leaves. Also returns whether the body was read whole.
     async fn pass_bytes(
         &self,
         answer: Response<PooledBody>,
         caller: ResponseSender,
         upstream: &Upstream,
+        reads_to_end: bool,
         mut inspect: impl FnMut(&[u8]),
-    ) -> ReplyTail {
+    ) -> (ReplyTail, bool) {
         let (head, mut body) = answer.into_parts();
         let (parts, receiver) = mpsc::channel(ANSWER_PARTS_WAITING);
-        if caller.send(Ok(self.reply.begin_stream(head.status, &head.headers, receiver))).is_err() {
-            return ReplyTail::Nobody;
+        if caller.send(Ok(self.reply.begin_stream(head.status, &head.headers, receiver))).is_err()
+            && !reads_to_end
+        {
+            return (ReplyTail::Nobody, false);
         }
         let pause = Duration::from_millis(upstream.config.pause_ms);
         let unread_timeout = Duration::from_millis(self.services.config.requests.unread_ms);
+        let mut has_caller = true;
         let is_whole = loop {
             let frame = tokio::select! {
                 biased;
                 frame = lazy_timeout(pause, body.frame()) => frame,
-                () = parts.closed() => break false,
+                () = parts.closed(), if !reads_to_end => break false,
                 () = self.services.cut.cancelled() => break false,
             };
             let bytes = match frame {
@@ -138,10 +144,12 @@ impl Relay<'_> {
                 }
             };
             inspect(&bytes);
-            if !matches!(lazy_timeout(unread_timeout, parts.send(Ok(bytes))).await, Ok(Ok(()))) {
+            has_caller =
+                has_caller && matches!(lazy_timeout(unread_timeout, parts.send(Ok(bytes))).await, Ok(Ok(())));
+            if !has_caller && !reads_to_end {
                 break false;
             }
         };
-        ReplyTail::Stream { parts, rest: Bytes::new(), is_whole }
+        (ReplyTail::Stream { parts, rest: Bytes::new(), is_whole: is_whole && has_caller }, is_whole)
     }
 }

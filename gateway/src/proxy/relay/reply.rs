@@ -100,6 +100,7 @@ impl ReplyTail {
             {
                 RequestOutcome::HungUp
             }
+            ReplyTail::Whole { caller, .. } if caller.is_closed() => RequestOutcome::HungUp,
             ReplyTail::Stream { is_whole: false, .. } => RequestOutcome::BrokenOff,
             ReplyTail::Cut { outcome, .. } => *outcome,
             ReplyTail::Whole { .. } | ReplyTail::Stream { .. } => RequestOutcome::Done,

@@ -195,18 +195,22 @@ impl ParsedRequest {
         }
     }
 
-    /// Whether two upstreams can safely run the request. An upstream that has not answered may still be running it. Models only
-    /// generate output, but providers also call remote tools (MCP), which may have any side effect. An unparsed request is known
-    /// to be safe only if its method is read-only.
+    /// Whether two upstreams can safely run the request. An upstream that has not answered may still be running it. An unparsed
+    /// request is known to be safe only if its method is read-only.
     pub(crate) fn may_run_twice(&self, method: &Method) -> bool {
-        let Some(body) = &self.body else { return method == Method::GET };
+        if self.body.is_none() { method == Method::GET } else { !self.has_remote_tools() }
+    }
+
+    /// Whether the provider may call remote tools (MCP). A model only generates output, but these may have any side effect.
+    pub(crate) fn has_remote_tools(&self) -> bool {
+        let Some(body) = &self.body else { return false };
         let names_remote = |tools: &str| tools.contains("\"mcp");
         // The provider stores which tools such a prompt has.
         let has_stored_prompt = self.form.spec().is_stored && body.raw("prompt").is_some();
-        !has_stored_prompt
-            && body.raw("mcp_servers").is_none()
-            && !body.raw("tools").is_some_and(names_remote)
-            && !body.find_raw_values(&["input", "*", "tools"]).any(names_remote)
+        has_stored_prompt
+            || body.raw("mcp_servers").is_some()
+            || body.raw("tools").is_some_and(names_remote)
+            || body.find_raw_values(&["input", "*", "tools"]).any(names_remote)
     }
 
     /// False for lists, token counts and other requests that the gateway forwards unread. They can fail while chats work, and

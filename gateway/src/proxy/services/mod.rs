@@ -4,6 +4,7 @@ pub(super) mod bodies;
 mod final_advice;
 pub(super) mod idempotency;
 pub(super) mod likely_permits;
+pub(super) mod paid_containers;
 pub(super) mod readers;
 mod refusal_log;
 pub(super) mod replays;
@@ -25,6 +26,7 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use self::final_advice::FinalAdvice;
 use self::likely_permits::LikelyPermits;
+use self::paid_containers::PaidContainers;
 use self::refusal_log::RefusalLog;
 use self::replays::Replays;
 use crate::config::{ConfigProblem, GatewayConfig};
@@ -61,6 +63,7 @@ pub(crate) struct Services {
     pub(super) refusal_log: Arc<RefusalLog>,
     pub(super) final_advice: Arc<FinalAdvice>,
     pub(super) likely_permits: Arc<LikelyPermits>,
+    pub(super) paid_containers: Arc<PaidContainers>,
     /// Cancelled when the gateway takes no new requests. Those that wait for a limit are then sent away.
     pub(crate) draining: CancellationToken,
     /// Cancelled when the grace period of a shutdown is over. Running requests are then cut off.
@@ -100,6 +103,7 @@ impl Services {
             refusal_log: Arc::default(),
             final_advice: Arc::default(),
             likely_permits: Arc::default(),
+            paid_containers: Arc::default(),
             draining: CancellationToken::new(),
             cut: CancellationToken::new(),
             config,

@@ -27,6 +27,7 @@ use crate::proxy::request::owner::Owner;
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::request::prices::Prices;
 use crate::proxy::services::Services;
+use crate::proxy::services::paid_containers::PaidContainers;
 
 /// What is known of a request while it runs.
 #[derive(Clone)]
@@ -104,10 +105,18 @@ impl UsageTally {
     }
 
     /// How the operation ended, by its whole answer.
-    pub(crate) fn record_body(&mut self, body: &[u8]) -> OperationEnd {
-        let (Answer { usage, completion, .. }, names) =
+    pub(crate) fn record_body(&mut self, body: &[u8], paid: &PaidContainers) -> OperationEnd {
+        let (Answer { usage, completion, .. }, mut names) =
             run_blocking_if_large(body.len(), || read_named_answer(self.form, body));
+        self.deduct_paid_containers(&mut names, paid);
         self.record_answer(usage, completion, &names)
+    }
+
+    /// Leaves out of an answer's charges what its containers have paid lately, and notes that they pay now. Call it once for an answer.
+    pub(crate) fn deduct_paid_containers(&self, names: &mut AnswerNames, paid: &PaidContainers) {
+        names
+            .charges
+            .deduct_containers(&self.prices.assumed, |id, gigabytes| paid.pay(&self.tenant, id, gigabytes));
     }
 
     /// As [`UsageTally::record_body`], for the parts of an [`Answer`] that is already read.
@@ -159,6 +168,17 @@ impl UsageTally {
     pub(crate) fn record_sent_request(&mut self) -> OperationEnd {
         self.used = None;
         OperationEnd::guessed(self.below_hold)
+    }
+
+    /// Raises an estimate to `least` in each unit. An absent unit of `least` stands for the hold.
+    pub(crate) fn raise_estimate(&mut self, end: &mut OperationEnd, least: Amounts) {
+        for unit in [Unit::Tokens, Unit::Micros] {
+            let least = least.get(unit).or(self.held.get(unit));
+            if end.actual.get(unit).is_some_and(|estimate| Some(estimate) < least) {
+                end.actual.set(unit, least);
+                self.used = None;
+            }
+        }
     }
 
     /// The most that a body may use at these prices, in the units in which that is less than the hold.

@@ -15,7 +15,7 @@ use crate::api::schemas::Schemas;
 use crate::client::{chat, read};
 use crate::cluster::eventually;
 use crate::relay::{Relay, Way};
-use crate::world::{RunningGateway, World, plan};
+use crate::world::{RunningGateway, World, plan, stop_abandoned};
 
 async fn assert_read_only(gateway: &RunningGateway, who: &str, id: ReservationId) {
     let nothing = json!({"used": {"requests": 0, "tokens": 0}});
@@ -32,7 +32,7 @@ async fn assert_read_only(gateway: &RunningGateway, who: &str, id: ReservationId
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_cannot_end_what_a_gateway_runs() {
     let world = World::new(&plan("", TOKENS)).await;
-    let (one, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
+    let (one, other) = (world.gateway("a", stop_abandoned).await, world.gateway("b", |_| {}).await);
     let (running, id) = stream(&one, "acme/kim").await;
     for (gateway, who) in [(&one, "acme/kim"), (&other, "acme/kim"), (&other, "acme")] {
         assert_read_only(gateway, who, id).await;

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::{TOKENS, stream};
 use crate::cluster::eventually;
 use crate::relay::{Relay, Way};
-use crate::world::{World, plan};
+use crate::world::{World, plan, stop_abandoned};
 
 fn three_slots() -> String {
     plan(
@@ -18,7 +18,12 @@ fn three_slots() -> String {
 #[ignore = "slow"]
 async fn an_estimate_is_accepted_after_the_deadline() {
     let (world, relay) = Relay::world(&three_slots()).await;
-    let gateway = world.gateway("a", |config| config.endpoints = vec![relay.address.clone()]).await;
+    let gateway = world
+        .gateway("a", |config| {
+            config.endpoints = vec![relay.address.clone()];
+            stop_abandoned(config);
+        })
+        .await;
     let (running, id) = stream(&gateway, "acme").await;
     relay.delay(Way::Requests);
     eventually("the usage is unknown", async || {

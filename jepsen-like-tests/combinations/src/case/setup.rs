@@ -196,7 +196,8 @@ pub struct Upstream {
     pub alias_spelling: usize,
     pub weight: u32,
     pub retries: bool,
-    pub finishes_abandoned_streams: bool,
+    /// `None`: the default.
+    pub finishes_abandoned_streams: Option<bool>,
 }
 
 impl Upstream {

@@ -118,7 +118,7 @@ pub fn check_sums(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// The answers to requests with a maximum fit into each budget, with what was refunded.
+/// The answers to requests with a maximum fit into each budget, also if their callers have left, with what was refunded.
 pub fn check_answered_usage(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for limit in evidence.list_budgets() {
         let refunds = evidence.history.rest.rows.iter().filter(|row| row.kind == "reversal");
@@ -160,7 +160,7 @@ fn measure_answer(
     balance_name: Option<&str>,
     trace: &Trace<'_>,
 ) -> Option<(u64, Option<Exception>)> {
-    let attempt = trace.find_delivered()?;
+    let attempt = trace.find_delivered().or_else(|| trace.find_abandoned(evidence.first_setup()))?;
     let is_of_model = balance_name.is_none_or(|name| evidence.find_balance_name(&attempt.model) == name);
     if trace.request.max_tokens.is_none() || !is_of_model || !evidence.is_meant_for(limit, trace, attempt) {
         return None;

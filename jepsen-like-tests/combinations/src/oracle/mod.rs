@@ -37,8 +37,9 @@ use self::trace::Trace;
 type Check = fn(&Evidence<'_>, &mut Verdict);
 
 /// TESTING.md says what each checker demands.
-pub const CHECKERS: [(&str, Check); 23] = [
+pub const CHECKERS: [(&str, Check); 24] = [
     ("answer_billed", money::check_answers),
+    ("leaver_billed", money::check_abandoned_answers),
     ("failure_free", money::check_free_failures),
     ("estimate_bounded", money::check_estimates),
     ("fair_stream", money::check_failed_streams),

@@ -28,6 +28,17 @@ pub fn check_answers(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     }
 }
 
+/// A caller who leaves pays for the whole answer, like one who stays.
+pub fn check_abandoned_answers(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    for trace in &evidence.traces {
+        if let Some(attempt) = trace.find_abandoned(evidence.first_setup())
+            && let Some(detail) = compare_bill(evidence, trace, attempt)
+        {
+            verdict.report_call("wrong_bill", trace, detail);
+        }
+    }
+}
+
 fn compare_bill(evidence: &Evidence<'_>, trace: &Trace<'_>, attempt: &Attempt) -> Option<String> {
     UNITS.into_iter().find_map(|unit| {
         let due = evidence.measure_due(trace, unit, &attempt.model, attempt.usage);

@@ -46,6 +46,14 @@ const PLANTS: &[(&str, Plant)] = &[
         Reply::Answer(answer) => answer.micros.as_mut().map(|micros| *micros += 1),
         _ => None,
     }),
+    ("leaver_billed/wrong_bill", |site| {
+        site.answer_row()?.tokens -= 1;
+        *site.reply() = Reply::HungUp;
+        for upstream in &mut site.history.case.setup.upstreams {
+            upstream.finishes_abandoned_streams = None;
+        }
+        Some(())
+    }),
     ("failure_free/charged", |site| site.error().map(drop).and(site.row().map(|row| row.tokens += 1))),
     ("estimate_bounded/free", |site| site.estimate_row().map(|row| row.tokens = 0)),
     ("estimate_bounded/too_much", |site| site.estimate_row().map(|row| row.tokens += 2_000)),

@@ -85,6 +85,21 @@ impl<'a> Trace<'a> {
             .find(|attempt| attempt.id == id && attempt.behaviour == Behaviour::Answer)
     }
 
+    /// The attempt that the provider would answer whole, but whose caller has left. `None` if its upstream is not set to the default,
+    /// or if a fault or a timeout may have ended it.
+    pub fn find_abandoned(&self, setup: &Setup) -> Option<&'a Attempt> {
+        let attempt = *self.attempts.last()?;
+        let upstream = setup.upstreams.iter().find(|upstream| upstream.name == attempt.upstream)?;
+        let is_late = self.list_recorded_attempts().last().is_some_and(|last| last.outcome == "late");
+        let is_abandoned = self.call.reply == Reply::HungUp
+            && self.request.entry != Entry::Background
+            && attempt.behaviour == Behaviour::Answer
+            && upstream.finishes_abandoned_streams.is_none()
+            && !self.is_disturbed
+            && !is_late;
+        is_abandoned.then_some(attempt)
+    }
+
     pub fn sum_bill(&self, unit: Unit) -> i64 {
         self.rows.iter().map(|row| row.count(unit)).sum()
     }

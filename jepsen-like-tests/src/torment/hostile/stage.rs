@@ -113,9 +113,10 @@ impl Stage {
         let stand_in = StandIn::bind("127.0.0.1:0").await.map_err(CutOffError::from)?;
         let upstream = stand_in.address().to_string();
         tokio::spawn(stand_in.run(std::future::pending()));
-        // The deadline is long, since the machine may be busy.
+        // The deadline is long, since the machine may be busy. A hang-up stops a chat, so that the tenant has an estimate to attack.
         let more = format!(
-            "slots = {UPSTREAM_SLOTS}\nwaiting_max = {UPSTREAM_WAITING}\n[access]\nmode = \"closed\"\n\
+            "slots = {UPSTREAM_SLOTS}\nwaiting_max = {UPSTREAM_WAITING}\nfinish_abandoned_streams = false\n\
+             [access]\nmode = \"closed\"\n\
              [ledger]\ndeadline_ms = 20000\nwaiting_max = {LEDGER_WAITING}\n\
              [requests]\nconnections_max = {GATEWAY_CONNECTIONS}\nbody_bytes_max = {BODY_BYTES}\nbodies_bytes_max = {}\n",
             BODIES * BODY_BYTES

@@ -22,7 +22,7 @@ def start_model(*options):
 @pytest.fixture(scope="module")
 def servers():
     chats, embeddings = start_model(), start_model("--embeddings", "--pooling", "mean", "--batch-size", 64, "--ubatch-size", 64)
-    upstream = '[[upstreams]]\nname = "{0}"\nmodels = ["{0}"]\nurl = "{1}"\ndialect = "both"\nfinish_abandoned_streams = true\n'
+    upstream = '[[upstreams]]\nname = "{0}"\nmodels = ["{0}"]\nurl = "{1}"\ndialect = "both"\n'
     gateway = start_gateway("before-llama", upstream.format("smol", chats.url) + upstream.format("vectors", embeddings.url))
     try:
         for server in (chats, embeddings, gateway):

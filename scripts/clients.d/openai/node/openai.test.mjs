@@ -57,9 +57,9 @@ test("a Responses stream that is refused after keep-alives throws the reason", a
   assert.deepEqual(tenant.statuses, [200, 200]);
 });
 
-test("a stream that is cancelled gives the rest back", async () => {
+test("a stream that is cancelled pays for the whole answer", async () => {
   const tenant = tenantOf("node-cancelled");
-  const pace = { stand_in_tokens: "100000", stand_in_tokens_per_s: "50" };
+  const pace = { stand_in_tokens: "100", stand_in_tokens_per_s: "50" };
   const stream = await tenant.client().chat.completions.create({ ...hello, stream: true, metadata: pace });
   let chunks = 0;
   for await (const chunk of stream) {
@@ -73,7 +73,7 @@ test("a stream that is cancelled gives the rest back", async () => {
     quota = await tenant.quota();
   }
   assert.equal(quota.held, 0);
-  assert.ok(quota.used > 0 && quota.used < 10_000, `${quota.used} tokens`);
+  assert.ok(quota.used > 100 && quota.used < 120, `${quota.used} tokens`);
 });
 
 test("over a rate it waits as long as it is told", async () => {

@@ -53,14 +53,14 @@ def test_a_responses_stream_that_is_refused_after_keep_alives_raises_the_reason(
     assert tenant.statuses == [200, 200]
 
 
-def test_a_stream_that_is_cancelled_is_charged_with_what_came(tenant):
-    pace = {"stand_in_tokens": "100000", "stand_in_tokens_per_s": "50"}
+def test_a_stream_that_is_cancelled_pays_for_the_whole_answer(tenant):
+    pace = {"stand_in_tokens": "100", "stand_in_tokens_per_s": "50"}
     with tenant.client().chat.completions.create(**HELLO, stream=True, metadata=pace) as stream:
         for _, chunk in zip(range(10), stream):
             assert chunk.choices
     until("the rest is given back", lambda: tenant.quota()["held"] == 0)
-    assert 0 < tenant.used() < 10_000
-    assert until("the upstream is told to stop", lambda: arrived()["ended"]) == "hung_up"
+    assert 100 < tenant.used() < 120
+    assert until("the answer has ended", lambda: arrived()["ended"]) != "hung_up"
 
 
 def test_twenty_streams_at_once(tenant):

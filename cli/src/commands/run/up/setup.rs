@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_client::{CallError, Client};
-use holdfast_config::{Layer, Table};
+use holdfast_config::Layer;
 use holdfast_gateway::GatewayConfig;
 use holdfast_ledger::command::SetCredential;
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
@@ -70,7 +70,7 @@ pub fn load_user_config(
     defaults.requests.guessed_prices = FAMILIES.map(|family| format!("claude-{family}-*")).into();
     let listen =
         listen.map(|at| Layer { source: "--listen".into(), key: "listen".into(), text: at.to_string() });
-    let (mut config, text) = service::load_config_and_text(&defaults, file, Vec::from_iter(listen))?;
+    let mut config = service::load_config_with_defaults(&defaults, file, Vec::from_iter(listen))?;
     if config.upstream != defaults.upstream {
         let single = Failure::new(Kind::Configuration, "`holdfast up` does not read the table [upstream]");
         return Err(single.advise("Write [[upstreams]] instead, with a name and a url."));
@@ -80,14 +80,6 @@ pub fn load_user_config(
     if !file_has_upstreams {
         let listen = config.listen.parse().map_err(|_| Failure::usage("listen must be IP:PORT"))?;
         config.upstreams = providers::from_environment(listen)?;
-    }
-    // Turn on `finish_abandoned_streams` unless the file sets it. Otherwise a caller who leaves just before the end of
-    // a stream does not pay for hidden reasoning.
-    let file_table = text.trim_start_matches('\u{feff}').parse::<Table>().unwrap_or_default();
-    for (at, upstream) in config.upstreams.iter_mut().enumerate() {
-        let explicit_value =
-            file_table.get("upstreams").and_then(|all| all.get(at)?.get("finish_abandoned_streams"));
-        upstream.finish_abandoned_streams |= explicit_value.is_none();
     }
     let warnings = providers::describe_ignored_variables(&config.upstreams, file_has_upstreams);
     Ok((config, warnings))

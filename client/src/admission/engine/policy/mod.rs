@@ -235,6 +235,14 @@ impl Policy {
         self.limits_for(request).any(|limit| limit.unit == Unit::Micros)
     }
 
+    /// Whether a limit other than a rate may count the tokens of a request, or a limit may count money that it costs.
+    pub fn costs_budget(&self, request: &NamedRequest) -> bool {
+        let costs_money = request.amounts.get(Unit::Micros).is_some_and(|micros| micros > 0);
+        self.limits_for(request).any(|limit| {
+            (limit.unit == Unit::Tokens && !limit.is_rate()) || (limit.unit == Unit::Micros && costs_money)
+        })
+    }
+
     /// How long a request may run without a renewal, ms.
     pub(crate) fn usage_deadline_ms(&self, request: &NamedRequest) -> u64 {
         // The route may be missing because the ledger has a newer plan. A minute is safe, since it is shorter than any

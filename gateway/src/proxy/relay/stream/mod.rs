@@ -116,7 +116,7 @@ impl Relay<'_> {
             }
             return abandoned();
         }
-        let passed = self.pass_on(body, &parts, expected, upstream, began).await;
+        let mut passed = self.pass_on(body, &parts, expected, upstream, began).await;
         if let Some(stored) =
             self.stored.as_ref().filter(|stored| stored.is_background || !streamed_reservations.is_empty())
         {
@@ -129,7 +129,7 @@ impl Relay<'_> {
             Some(failure) => self.end_without_content(failure, &passed, parts),
             None => {
                 let is_encoded = head.headers.contains_key(CONTENT_ENCODING);
-                let ending = self.usage_of(&passed, is_encoded, upstream).await;
+                let ending = self.usage_of(&mut passed, is_encoded, upstream).await;
                 Outcome::Answered.into_attempt_result((
                     ending,
                     self.last_part(passed, parts, &ending, expected, is_encoded),
@@ -225,11 +225,11 @@ impl Relay<'_> {
     /// How the operation has ended.
     async fn usage_of(
         &mut self,
-        passed: &StreamResult,
+        passed: &mut StreamResult,
         is_encoded: bool,
         upstream: &Upstream,
     ) -> OperationEnd {
-        let seen = &passed.seen;
+        let seen = &mut passed.seen;
         let is_in_order = passed.end == End::InOrder;
         self.tally.first_token = passed.first_token;
         self.unreported = seen.completion_estimate();
@@ -244,6 +244,12 @@ impl Relay<'_> {
         {
             OperationEnd::used(self.tally.zero_tokens())
         } else {
+            // A response that the gateway will poll pays then.
+            if !self.is_followed() {
+                self.tally.deduct_paid_containers(&mut seen.names, &self.services.paid_containers);
+                self.is_cut_by_gateway =
+                    passed.end == End::Silent || (passed.end == End::Abandoned && self.has_remote_tools);
+            }
             self.tally.record_stream(seen, is_in_order && (is_encoded || seen.has_unread))
         };
         if self.parsed.is_background && !seen.is_over && !self.is_followed() && !is_in_order {

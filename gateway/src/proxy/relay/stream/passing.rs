@@ -69,7 +69,7 @@ impl Relay<'_> {
         let mut rest = BytesMut::new();
         let mut last_event = Bytes::new();
         let mut first_token = None;
-        let mut caller_left_at = None;
+        let mut caller_left_at = parts.is_closed().then(Instant::now);
         let mut has_answer = false;
         let mut own_error = None;
         let end = loop {
@@ -90,6 +90,9 @@ impl Relay<'_> {
                 frame = lazy_timeout(silence_timeout.min(read_time_left), body.next()) => frame,
                 () = parts.closed(), if caller_left_at.is_none() => {
                     caller_left_at = Some(Instant::now());
+                    if first_token.is_none() && self.outlives_caller(upstream) {
+                        self.record_hang(upstream, began);
+                    }
                     continue;
                 }
                 () = self.services.cut.cancelled() => break End::Stopping,

@@ -200,10 +200,13 @@ impl WorkTask {
         complete_prices(tally, store).await;
         // The flag says whether the provider has reported the usage, so that it is not a guess.
         let (is_reported, end) = match outcome {
-            PollOutcome::Response(response) => (
-                response.reports_completion(),
-                tally.record_answer(response.usage(), response.completion, &response.names),
-            ),
+            PollOutcome::Response(mut response) => {
+                tally.deduct_paid_containers(&mut response.names, &store.services.paid_containers);
+                (
+                    response.reports_completion(),
+                    tally.record_answer(response.usage(), response.completion, &response.names),
+                )
+            }
             PollOutcome::Batch(usage) => (usage.is_read(), usage.into_operation_end(tally)),
             PollOutcome::Gone => (false, tally.record_unknown_usage()),
             PollOutcome::Settled | PollOutcome::NotYet => return,

@@ -44,7 +44,9 @@ pub fn add_config(sources: &Sources<'_>, setup: &mut Setup) {
             upstream.alias_spelling = random.random_range(1..=2);
         }
         upstream.retries = sources.open_for_some(Feature::Retries, index, 0.6).is_some();
-        upstream.finishes_abandoned_streams = sources.open_for_some(Feature::HangUps, index, 0.5).is_some();
+        if let Some(mut random) = sources.open_for_some(Feature::HangUps, index, 0.3) {
+            upstream.finishes_abandoned_streams = Some(random.random_bool(0.3));
+        }
     }
 
     if let Some(mut random) = sources.open(Feature::Fallbacks) {
@@ -71,6 +73,6 @@ fn make_upstream(name: &str, models: BTreeSet<Model>) -> Upstream {
         alias_spelling: 0,
         weight: 0,
         retries: false,
-        finishes_abandoned_streams: false,
+        finishes_abandoned_streams: None,
     }
 }
