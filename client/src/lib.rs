@@ -92,8 +92,8 @@
 //!
 //! | you write | use | after a crash | while the ledger is unreachable |
 //! | --- | --- | --- | --- |
-//! | an LLM gateway, or a worker | [`Limiter`] | the next start books the holds | emergency shards admit requests, and usage waits on disk |
-//! | a `tower` server that needs only the headers for its estimate | [`ReserveLayer::with_limiter`] | the same | the same |
+//! | an LLM gateway, or a worker | `Limiter` | the next start books the holds | emergency shards admit requests, and usage waits on disk |
+//! | a `tower` server that needs only the headers for its estimate | `ReserveLayer::with_limiter` | the same | the same |
 //! | a program without a disk, or with a tenant's key | [`Client`], or [`ReserveLayer::new`] | holds stay until the route's `settle_unknown_after` | calls fail |
 //!
 //! `Limiter` is behind the default feature `admission`. Without it, the crate has fewer dependencies.

@@ -185,6 +185,7 @@ impl Keeper {
 
     /// Notes how many slots the requests of a subject use at this moment. Its shard gets the largest of these numbers. Without them,
     /// it gets the slots of all requests that it is sized for.
+    #[cfg(feature = "admission")]
     pub(crate) fn note_slots(&mut self, named: &NamedSubject, slots: u64, at_ms: u64) {
         if let Some(state) = self.subjects.get_mut(named) {
             state.traffic.note_slots(slots, at_ms);

@@ -51,6 +51,7 @@ impl Traffic {
         self.last_at_ms = at_ms;
     }
 
+    #[cfg(feature = "admission")]
     pub(super) fn note_slots(&mut self, in_use: u64, at_ms: u64) {
         let minute = self.minute(at_ms.max(self.last_at_ms));
         minute.slots_peak = minute.slots_peak.max(in_use);
