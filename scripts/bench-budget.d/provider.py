@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import math
 import re
 import select
 import threading
@@ -14,7 +15,10 @@ INPUT_PRICE, OUTPUT_PRICE = 2.5, 15.0
 BYTES_PER_TOKEN = 4
 TOKENS_PER_S = 2_000
 TOKENS_PER_EVENT = 50
+EVENTS_MAX = 20  # longer answers are written faster, since a nearly spent budget lets only a few run at once
 PROMPT_TOKENS = 1_000
+DOCUMENT_PATH, DOCUMENT_TOKENS = "/report.pdf", 150_000  # a prompt that links this document is so much larger
+INPUT_MAX = 200_000
 
 
 @dataclasses.dataclass(frozen=True)
@@ -68,7 +72,7 @@ class Completion(BaseHTTPRequestHandler):
         with self.server.lock:
             self.server.running += 1
         try:
-            self.answer(body, question, len(prompt) // BYTES_PER_TOKEN)
+            self.answer(body, question, len(prompt) // BYTES_PER_TOKEN + prompt.count(DOCUMENT_PATH) * DOCUMENT_TOKENS)
         except OSError:
             pass  # The gateway has left, so the model stops.
         finally:
@@ -83,10 +87,11 @@ class Completion(BaseHTTPRequestHandler):
         self.server.bill(question, prompt_tokens * INPUT_PRICE)
         if is_stream:
             self.begin("text/event-stream")
-        for written in range(0, tokens, TOKENS_PER_EVENT):
-            step = min(TOKENS_PER_EVENT, tokens - written)
+        haste = math.ceil(tokens / (EVENTS_MAX * TOKENS_PER_EVENT)) or 1
+        for written in range(0, tokens, TOKENS_PER_EVENT * haste):
+            step = min(TOKENS_PER_EVENT * haste, tokens - written)
             # The gateway sends nothing more, so the socket becomes readable only when it is closed.
-            if select.select([self.connection], [], [], step / TOKENS_PER_S)[0]:
+            if select.select([self.connection], [], [], step / (TOKENS_PER_S * haste))[0]:
                 return
             self.server.bill(question, step * OUTPUT_PRICE)
             if is_stream and (visible := min(step, written + step - hidden)) > 0:

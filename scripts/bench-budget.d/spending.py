@@ -12,12 +12,12 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable
 
-from provider import Provider, Question
+from provider import DOCUMENT_PATH, Provider, Question
 
 REFUSALS = (400, 402, 403, 429)  # gateways differ in the status for a spent budget
 PAUSE_S = 0.2  # after a refusal or an error
 QUIET_S = 2  # so long nothing is served at the end
-TIMEOUT_S = 60
+TIMEOUT_S = 60  # a request may first wait 30 s for a budget that others hold
 BUDGETS_MAX = 10  # a run ends when it has spent so many budgets
 
 
@@ -30,11 +30,18 @@ class Load:
     is_stream: bool = False
     leaves: bool = False
     kills: bool = False
+    links: bool = False
+
+    @property
+    def shows_size(self) -> bool:
+        """Whether a gateway can tell from a request what it costs at most."""
+        return self.max_tokens is not None and not self.links
 
 
 LOADS = {
     "burst": Load("all callers begin at once, and set max_tokens"),
-    "unbounded": Load("the same without max_tokens, and with answers of up to 8 000 tokens", max_tokens=None, tokens=(100, 8_000)),
+    "unbounded": Load("the same without max_tokens, and with answers of up to 32 000 tokens", max_tokens=None, tokens=(100, 32_000)),
+    "linked": Load("a burst with max_tokens, in which each prompt has the URL of a PDF of 150 000 tokens", links=True),
     "abandoned": Load("callers close each stream at its first text", is_stream=True, leaves=True),
     "abandoned-reasoning": Load("the same, and the first half of an answer is hidden", hidden=0.5, is_stream=True, leaves=True),
     "killed": Load("streams, and one gateway is killed when a third of the budget is spent", is_stream=True, kills=True),
@@ -65,7 +72,10 @@ class Spending:
     def ask(self, url: str) -> None:
         number, load = next(self.numbers), self.load
         tokens = random.Random(f"{self.seed} {number}").randint(*load.tokens)
-        messages = [{"role": "user", "content": Question(number, tokens, int(tokens * load.hidden)).prompt()}]
+        text = Question(number, tokens, int(tokens * load.hidden)).prompt()
+        document = {"filename": "report.pdf", "file_data": f"http://127.0.0.1:{self.provider.server_port}{DOCUMENT_PATH}"}
+        content = [{"type": "text", "text": text}, {"type": "file", "file": document}] if load.links else text
+        messages = [{"role": "user", "content": content}]
         body = {"model": self.target.model, "messages": messages, "stream": load.is_stream}
         body |= {"max_tokens": load.max_tokens} if load.max_tokens else {}
         headers = {"Authorization": f"Bearer {self.target.key}", "Content-Type": "application/json"}
@@ -127,6 +137,7 @@ class Spending:
         early = None if self.first_late is None else sum(cost for number, cost in costs.items() if number < self.first_late)
         return {
             "overshoot_percent": round(self.provider.total() * percent - 100, 2),
+            "largest_request_percent": round(max(costs.values(), default=0) * percent, 2),
             "left_at_first_refusal_percent": None if early is None else round(100 - early * percent, 2),
             "served": len(costs),
             "refused": self.outcomes["refused"],
