@@ -237,6 +237,18 @@ pub(crate) const CONTAINER_SESSION: Duration = Duration::from_mins(20);
 /// How many paid containers a gateway remembers: those of 80 new ones a second, for a session.
 pub(crate) const PAID_CONTAINERS_MAX: usize = 100_000;
 
+/// The longest prompt and the longest answer of a model whose price lacks `input_max` or `output_max`, tokens.
+pub(crate) const ASSUMED_TOKENS_MAX: u64 = 128_000;
+
+/// The maximum that a request without one gets on a crowded budget, tokens. Few answers are longer, even with their reasoning.
+pub const ADDED_MAXIMUM_TOKENS: u64 = 32_768;
+
+/// How many stored answers a gateway remembers the size of. They take about 5 MB.
+pub(crate) const STORED_SIZES_MAX: usize = 100_000;
+
+/// How long the gateway waits for the size of a stored response. After that, the request holds the model's longest prompt.
+pub(crate) const STORED_SIZE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Background responses that the gateway follows at the same time. Each has a task, and takes some kilobytes.
 pub const RESPONSES_MAX: u64 = 100_000;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use crate::adjust::AdjustmentReceipt;
+use crate::capacity::BudgetHold;
 use crate::capacity::LineRefusal;
 use crate::dispute::Excess;
 use crate::ids::{ActorName, IdempotencyKey, LimitId, OperationId, ReservationId};
@@ -178,6 +179,8 @@ pub struct Extras {
     pub settled_as_held: bool,
     /// What shared limits have booked as disputed and not as spent; `None`: nothing, or an operator has confirmed it.
     pub disputed: Option<Box<Excess>>,
+    /// What its budgets hold in place of the reserved amounts. It ends with the reservation, or when the usage becomes unknown.
+    pub budget_hold: Option<BudgetHold>,
 }
 
 /// An estimated settlement.

@@ -468,6 +468,9 @@ pub const DETAILS_BYTES_MAX: usize = 2_048;
 /// The largest `wait_max` of a limit: 10 minutes, after which the SDKs of providers give up.
 pub const WAIT_MS_MAX: u64 = 600_000;
 
+/// The `wait_max` of a budget that states none. Most of a hold returns when its request ends, and most requests end within this time.
+pub const BUDGET_WAIT_MS: u64 = 30_000;
+
 /// The longest `per` of a [rate](crate::plan::Limit::is_rate), ms.
 pub const RATE_PER_MS_MAX: u64 = 60_000;
 

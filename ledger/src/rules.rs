@@ -38,6 +38,8 @@
 //! |   | a new value of a caller's label displaces an idle one; rows for refusals at a ceiling; a row has its tenant's tier;
 //! |   | a lowered bucket remembers what it lacked; idempotency keys of adjustments; corrections stop at a usage of 0;
 //! |   | a refusal has a wait even if that ends after the known epochs of another limit |
+//! | 17 | budgets hold the worst case of a request of unknown size; the option `needs_money`; money that a settlement leaves out
+//! |   | follows its tokens; the plan key `unknown.only`; `wait_max: 0` |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -54,7 +56,7 @@ use crate::webhook::Webhook;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = 16;
+pub const RULES_VERSION_MAX: u32 = 17;
 
 // The gates. Each is named after the feature that it guards, and several may have one number.
 
@@ -268,6 +270,18 @@ pub(crate) const WITHHELD_RETURNS: u32 = 16;
 
 /// The wait of a refusal needs the later epochs of only those limits that may give less by then.
 pub(crate) const LONG_WAITS: u32 = 16;
+
+/// The option `worst_case` of a reserve, and `on_budgets` of a lowered hold.
+pub const BUDGET_HOLDS: u32 = 17;
+
+/// The option `needs_money` of a reserve. A settlement without money books the held money in proportion to its tokens.
+pub const STATED_MONEY: u32 = 17;
+
+/// The key `only` of the price for unknown models.
+pub const MAKERS_GUESSES: u32 = 17;
+
+/// A `wait_max` of 0.
+pub(crate) const ZERO_WAITS: u32 = 17;
 
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: USAGE_RECORD, what: Cow::Borrowed("the usage record") };

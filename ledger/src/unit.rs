@@ -95,6 +95,29 @@ impl Amounts {
         self
     }
 
+    /// The same units, each with at least its amount in `least`.
+    #[must_use]
+    pub fn raised_to(mut self, least: &Amounts) -> Self {
+        for (unit, floor) in least.iter() {
+            self.set(unit, self.get(unit).map(|amount| amount.max(floor)));
+        }
+        self
+    }
+
+    /// This usage with money, if it states tokens but no money: the `held` money in proportion to the tokens, rounded up.
+    #[must_use]
+    pub fn with_proportional_money(mut self, held: &Amounts) -> Self {
+        if self.get(Unit::Micros).is_none()
+            && let Some(tokens) = self.get(Unit::Tokens)
+            && let Some(held_micros) = held.get(Unit::Micros)
+            && let Some(held_tokens) = held.get(Unit::Tokens).filter(|tokens| *tokens > 0)
+        {
+            let micros = u128::from(held_micros).saturating_mul(tokens.into()).div_ceil(held_tokens.into());
+            self.set(Unit::Micros, Some(saturate(micros)));
+        }
+        self
+    }
+
     /// Whether no unit is present.
     pub fn is_empty(&self) -> bool {
         self.present == 0

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod batches;
+mod budget_holds;
 mod golden;
 mod golden_runner;
 mod many_plans_and_limits;

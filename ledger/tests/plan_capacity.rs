@@ -28,6 +28,19 @@ fn each_key_needs_the_new_rules_and_shows_in_a_diff() {
 }
 
 #[test]
+fn a_budget_has_a_wait_unless_the_plan_sets_it_to_0() {
+    let wait_ms = |limit: &str| {
+        let (plan, extension) = read(limit).unwrap();
+        (extension.wait_max_ms(&plan, &plan.limits[0].id), plan.needs.0.map(|need| need.rules_version))
+    };
+    let budget = "scope: global, unit: tokens, period: { limit: 9, every: day }";
+    assert_eq!(wait_ms(budget), (Some(30_000), None));
+    assert_eq!(wait_ms(&format!("{budget}, wait_max: 0")), (None, Some(17)));
+    assert_eq!(wait_ms(&budget.replace("tokens", "requests")), (None, None));
+    assert_eq!(wait_ms(BUCKET), (None, None));
+}
+
+#[test]
 fn only_a_fast_bucket_of_tokens_is_a_rate_and_its_counts_need_rules_15() {
     let (plan, extension) = read(&format!("{BUCKET}, counts: {{ cached: 0 }}")).unwrap();
     assert!(plan.limits[0].is_rate());

@@ -126,7 +126,12 @@ fn renew() {
 fn lower_hold() {
     let lower_to = |tokens| {
         let amounts = Amounts::NONE.with(Unit::Tokens, tokens);
-        Command::LowerHold(LowerHold { id: ID, operation: "op-1".parse().unwrap(), amounts })
+        Command::LowerHold(LowerHold {
+            id: ID,
+            operation: "op-1".parse().unwrap(),
+            amounts,
+            on_budgets: Amounts::NONE,
+        })
     };
     check(lower_to(200), "08011a24ea05210a100123456789abcdef001122334455667712046f702d311a070a05080210c801");
     check(lower_to(0), "08011a21ea051e0a100123456789abcdef001122334455667712046f702d311a040a020802");
@@ -545,6 +550,27 @@ fn other_names_in_runs_and_rows() {
     assert_eq!(
         v1::StoredReservation { other_names: names(), ..Default::default() }.encode_to_vec(),
         b"\x9a\x02\x01a"
+    );
+}
+
+#[test]
+fn holds_on_budgets() {
+    use holdfast_ledger::capacity::{ReserveOptions, WorstCase};
+
+    let tokens = |tokens| Amounts::NONE.with(Unit::Tokens, tokens);
+    let worst_case = WorstCase { prompt: tokens(1), capped: tokens(2), uncapped: tokens(3) };
+    let options =
+        ReserveOptions { worst_case: Some(Box::new(worst_case)), needs_money: true, ..Default::default() };
+    let reserve = Reserve { id: ID, attempt: 2, request: request(), request_digest: [0xab; 32], key: None };
+    check(
+        Command::Reserve(reserve).with_options(options.into_shared()).sent_by(Some(&Sender::Gateway)),
+        "08011a8e010a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab800101ba011c4a180a060a040802100112060a04080210021a060a04080210035001",
+    );
+    let lower =
+        LowerHold { id: ID, operation: "op-1".parse().unwrap(), amounts: tokens(1), on_budgets: tokens(2) };
+    check(
+        Command::LowerHold(lower),
+        "08011a2bea05280a100123456789abcdef001122334455667712046f702d311a060a040802100122060a0408021002",
     );
 }
 

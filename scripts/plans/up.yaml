@@ -23,14 +23,13 @@ routes:
 # To give one team another amount: holdfast limit set team-month "900 USD" --tenant web
 # A department has no budget until it gets one: holdfast limit set department-month "1500 USD" --label department=research
 # Neither has a key: holdfast key create ci --tenant web --budget "50 USD"
-# A running request holds the price of its longest response. With `wait_max`, other requests wait for that hold to return.
 limits:
-  company-month: { scope: global, unit: micros, period: { limit: 2000 USD, every: month }, wait_max: 30s }
-  department-month: { scope: department, unit: micros, period: { limit: unlimited, every: month }, wait_max: 30s }
-  team-month: { scope: tenant, unit: micros, period: { limit: 500 USD, every: month }, wait_max: 30s }
-  person-month: { scope: tenant+user, unit: micros, period: { limit: 100 USD, every: month }, wait_max: 30s }
-  key-month: { scope: tenant+key, unit: micros, period: { limit: unlimited, every: month }, wait_max: 30s }
-  run-cap: { scope: tenant+run, unit: micros, period: { limit: 20 USD, every: lifetime }, ladder: none, wait_max: 30s }
+  company-month: { scope: global, unit: micros, period: { limit: 2000 USD, every: month } }
+  department-month: { scope: department, unit: micros, period: { limit: unlimited, every: month } }
+  team-month: { scope: tenant, unit: micros, period: { limit: 500 USD, every: month } }
+  person-month: { scope: tenant+user, unit: micros, period: { limit: 100 USD, every: month } }
+  key-month: { scope: tenant+key, unit: micros, period: { limit: unlimited, every: month } }
+  run-cap: { scope: tenant+run, unit: micros, period: { limit: 20 USD, every: lifetime }, ladder: none }
   team-parallel: # half of the 256 requests that may run at one provider
     scope: tenant
     unit: slots
@@ -41,8 +40,10 @@ limits:
 
 # Prices for a million tokens. `holdfast prices update` brings newer prices and more models.
 prices:
-  # A guess for all other models, your own too. It is high, but some models cost more. To refuse such models, write `unknown: refuse`.
+  # A guess for new models of the big makers. It is high, but some models cost more. To refuse them, write `unknown: refuse`.
+  # Any other model needs a price: holdfast prices set llama-4 --input "0.10 USD" --output "0.40 USD"
   unknown:
+    only: makers
     input: 15 USD
     output: 75 USD
     cached: 1.50 USD

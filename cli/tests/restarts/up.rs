@@ -431,13 +431,17 @@ fn a_new_upstream_in_the_file_needs_no_restart_and_an_error_changes_nothing() {
     let home = Home::new();
     let (file, mut command) = (home.folder.path().join("up.toml"), home.up("sk"));
     let upstream = |name: &str| {
-        format!("[[upstreams]]\nname = \"{name}\"\nurl = \"{}\"\nmodels = [\"{name}\"]\n", home.provider.url)
+        format!(
+            "[[upstreams]]\nname = \"{name}\"\nurl = \"{}\"\nmodels = [\"gpt-{name}\"]\n",
+            home.provider.url
+        )
     };
     std::fs::write(&file, upstream("first")).unwrap();
     command.arg("--config").arg(&file);
     let (_up, key) = (home.start(command), home.key());
-    let status =
-        |model: &str| home.post(CHAT, &key, &chat(model, false, json!({"stand_in_tokens": 5}))).status;
+    let status = |name: &str| {
+        home.post(CHAT, &key, &chat(&format!("gpt-{name}"), false, json!({"stand_in_tokens": 5}))).status
+    };
     let logs = |words: &str| eventually(words, || home.log().contains(words).then_some(()).ok_or(home.log()));
     assert_eq!([status("first"), status("second")], [200, 404]);
 
@@ -526,6 +530,7 @@ fn prompts_for_a_model_of_ones_own_reach_no_outside_provider() {
     command.arg("--config").arg(&file);
     let _up = home.start(command);
     let key = home.key();
+    home.ask(&["prices", "set", "llama-3", "--input", "0", "--output", "0"]).document();
     let warnings = || home.log().matches("other_models = true").count();
     let is_noted = || home.ask(&["doctor"]).stdout.contains("takes all models and comes first");
     assert_eq!((warnings(), is_noted()), (1, true), "{}", home.log());

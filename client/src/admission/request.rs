@@ -126,11 +126,9 @@ impl Bookkeeper for RequestContext {
         let mut to_book = usage.to_usage_to_book(&terms.reserved, |answered, used| {
             Some((self.policy.bill(requested, answered, used)?, self.policy.generation()))
         });
-        let lacks_money = terms.reserved.get(Unit::Micros).is_some()
-            && super::engine::admit::money::lacks_money(&to_book.end.actual);
-        // If the limiter priced the hold but the usage states no money, settle as an estimate. The ledger then books
-        // the held money instead of 0.
-        to_book.end.estimated |= lacks_money && self.checked.priced_input.is_some();
+        if !to_book.end.estimated {
+            to_book.end.actual = to_book.end.actual.with_proportional_money(&terms.reserved);
+        }
         to_book
     }
 

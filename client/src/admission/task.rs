@@ -83,7 +83,6 @@ impl LimiterState {
             self.report_unheld(unheld, &context.checked).await;
         }
         let UsageToBook { end, details, is_unknown } = usage;
-        self.admission.check_settled_money(&request.tenant, Some(request), &reserved, &end);
         self.accounting.traffic.count_envoy_usage(request, end.actual);
         key_claim.end(&end);
         let details = self.admission.make_details(details);
@@ -112,8 +111,12 @@ impl LimiterState {
             };
             self.prepare(checked, &policy)?;
             let CheckedRequest { request, labels, key, .. } = &*checked;
-            let reserve =
-                ReserveOptions { wait: waiter.next_wait_option(), ..ReserveOptions::default() }.into_shared();
+            let reserve = ReserveOptions {
+                wait: waiter.next_wait_option(),
+                needs_money: policy.needs_money(request),
+                ..ReserveOptions::default()
+            }
+            .into_shared();
             let options = AdmitOptions {
                 may_start: true,
                 owner: Owner::Process { key: key.as_ref() },

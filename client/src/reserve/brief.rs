@@ -3,6 +3,7 @@
 
 use holdfast_proto::fast::{FastAnswer, FastDone};
 use holdfast_proto::ledger::answer::{State, Tier};
+use holdfast_proto::ledger::capacity::BudgetHold;
 use holdfast_proto::ledger::{Amounts, ReservationId};
 use holdfast_proto::v1;
 
@@ -20,6 +21,8 @@ pub struct Brief {
     pub tier: Tier,
     /// The reserved amounts.
     pub reserved: Amounts,
+    /// What its budgets hold, if that is not the reserved amounts.
+    pub budget_hold: Option<BudgetHold>,
     /// End of the hold (RESERVED) or the usage deadline (STARTED), ms since the Unix epoch.
     pub expires_at_ms: u64,
     /// When the reservation was started, ms since the Unix epoch.
@@ -34,6 +37,12 @@ impl Brief {
     /// The answer to a command about the reservation `id`.
     pub(crate) fn new(mut id: ReservationId, answer: FastAnswer) -> Self {
         let FastAnswer { revision, digest: _, done, quota } = answer;
+        let extras = match &done {
+            FastDone::Receipt(receipt) => receipt.extras.as_deref(),
+            FastDone::Changes(changes) => changes.extras.as_deref(),
+            FastDone::Tombstone => None,
+        };
+        let budget_hold = extras.and_then(|extras| extras.budget_hold);
         let (state, tier, reserved, expires_at_ms, started_at_ms, debt) = match done {
             FastDone::Receipt(receipt) => {
                 id = receipt.id;
@@ -56,6 +65,6 @@ impl Brief {
             ),
             FastDone::Tombstone => (State::Released, Tier::Normal, Amounts::NONE, 0, None, Amounts::NONE),
         };
-        Brief { id, revision, state, tier, reserved, expires_at_ms, started_at_ms, debt, quota }
+        Brief { id, revision, state, tier, reserved, budget_hold, expires_at_ms, started_at_ms, debt, quota }
     }
 }

@@ -97,17 +97,11 @@ impl Client {
     /// # Errors
     /// - *Invalid* with UNSUPPORTED before rules version 15.
     /// - *Rejected* with WRONG_STATE unless it is STARTED, and with CONFLICT if it was started with another operation.
-    pub async fn lower_hold(
-        &self,
-        id: ReservationId,
-        operation: OperationId,
-        amounts: Amounts,
-    ) -> Result<(), CallError> {
-        let lower = LowerHold { id, operation, amounts };
+    pub async fn lower_hold(&self, lower: &LowerHold) -> Result<(), CallError> {
         // That a gateway is the sender matters only for commands that make a reservation.
         let (_, caller_tenant) = encode_sender(self.sender.as_ref());
         let request =
-            v1::LowerHoldRequest { caller_tenant: caller_tenant.map(str::to_owned), ..(&lower).into() };
+            v1::LowerHoldRequest { caller_tenant: caller_tenant.map(str::to_owned), ..lower.into() };
         self.later_unary(Kind::Repeatable, request, methods::LEDGER_LOWER_HOLD).await?;
         Ok(())
     }

@@ -31,12 +31,12 @@ async fn money_is_held_and_booked_by_the_prices_of_the_plan() {
         (priced(), Usage::new("small", 100, 10), (Some(700), 110, false, false)),
         (priced(), Usage::new("/models/file.gguf", 100, 10).estimated(), (Some(700), 300, true, false)),
         (priced(), Usage::new("", 100, 500), (Some(700), 5_200, false, false)),
-        (priced(), tokens(110).into(), (Some(700), 700, true, false)),
+        (priced(), tokens(110).into(), (Some(700), 514, false, false)),
         (priced(), tokens(0).into(), (Some(700), 0, false, false)),
         (priced().micros(9), Usage::new("large", 100, 10), (Some(9), 300, false, false)),
         (chat("own").micros(9).estimate(100, 50), Usage::new("own", 100, 10), (Some(9), 9, true, false)),
-        (chat("large").tokens(150), tokens(110).into(), (None, 0, false, true)),
-        (chat("large").tokens(150).micros(9), tokens(110).into(), (Some(9), 0, false, true)),
+        (chat("own").tokens(150), tokens(110).into(), (None, 0, false, true)),
+        (chat("large").tokens(150).micros(9), tokens(110).into(), (Some(9), 7, false, false)),
     ] {
         let world = World::new(&plan("", PRICED));
         let limiter = world.open();
@@ -53,11 +53,12 @@ async fn money_is_held_and_booked_by_the_prices_of_the_plan() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_estimate_without_a_price_is_invalid() {
+async fn an_estimate_without_a_price_is_invalid_and_so_are_priced_tokens_without_money() {
     let limiter = World::new(&plan("", PRICED)).open();
     for request in [chat("own"), Request::new("acme", "chat")] {
         assert_eq!(reason(limiter.admit(request.estimate(1, 1))).await, ErrorReason::Invalid);
     }
+    assert_eq!(reason(limiter.admit(chat("large").tokens(150))).await, ErrorReason::Invalid);
     let bare = limiter.client().reserve(chat("large").estimate(1, 1)).await.unwrap_err();
     assert!(bare.to_string().contains("only a `Limiter`"), "{bare}");
 }

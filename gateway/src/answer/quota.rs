@@ -15,6 +15,9 @@ use holdfast_proto::v1::{QuotaLine, Unit};
 use super::{Style, headers};
 use crate::unix_ms;
 
+const UNITS_OF_BUDGETS: [(Unit, ledger::Unit); 2] =
+    [(Unit::Tokens, ledger::Unit::Tokens), (Unit::Micros, ledger::Unit::Micros)];
+
 /// How long the caller of a refused request should wait, ms. `None`: waiting does not help.
 pub(crate) fn wait_ms(failure: &Failure, request: &NamedRequest, policy: Option<&Policy>) -> Option<u64> {
     compute_advice(failure, request, policy, false).wait_ms
@@ -158,9 +161,9 @@ impl RemainingQuota {
         quotas
     }
 
-    /// Notes that less was granted than asked for.
-    pub(crate) fn set_granted(&mut self, completion_tokens: u64) {
-        self.granted = Some(completion_tokens);
+    /// Notes the maximum that the gateway has given each completion.
+    pub(crate) fn set_granted(&mut self, completion_tokens: Option<u64>) {
+        self.granted = completion_tokens;
     }
 
     /// Writes the only header that needs no answer of the ledger.
@@ -189,9 +192,7 @@ impl RemainingQuota {
     pub(crate) fn remaining(&self, refused_by: &str) -> Amounts {
         let mut remaining = Amounts::NONE;
         if self.rows.iter().any(|row| row.quota.limit_id == refused_by) {
-            for (unit, ledger_unit) in
-                [(Unit::Tokens, ledger::Unit::Tokens), (Unit::Micros, ledger::Unit::Micros)]
-            {
+            for (unit, ledger_unit) in UNITS_OF_BUDGETS {
                 let of_unit =
                     self.rows.iter().filter(|row| row.quota.unit() == unit && self.holds_estimate(row));
                 remaining.set(ledger_unit, of_unit.filter_map(|row| row.quota.remaining).min());
@@ -242,7 +243,32 @@ impl RemainingQuota {
 impl RemainingQuota {
     /// What is left of the caller's quotas after the admission.
     pub(crate) fn from_grant(grant: &Grant, request: &NamedRequest) -> RemainingQuota {
-        RemainingQuota::from_admission(grant.quota(), grant.tier(), request, &grant.policy)
+        let mut quota = RemainingQuota::from_admission(grant.quota(), grant.tier(), request, &grant.policy);
+        if let Some((hold, reserved)) = grant.budget_hold().zip(grant.reserved()) {
+            quota.return_worst_case(hold.amounts, reserved);
+        }
+        quota
+    }
+
+    /// Counts only the request's estimate on its budgets. With its worst case, each stream would show half of a budget as used.
+    fn return_worst_case(&mut self, on_budgets: Amounts, reserved: Amounts) {
+        for (unit, ledger_unit) in UNITS_OF_BUDGETS {
+            let beyond = on_budgets
+                .get(ledger_unit)
+                .unwrap_or(0)
+                .saturating_sub(reserved.get(ledger_unit).unwrap_or(0));
+            let rows = self.rows.iter_mut().map(|row| &mut row.quota);
+            for row in rows.filter(|row| row.unit() == unit && row.epoch_start_ms.is_some()) {
+                row.used = row.used.saturating_sub(beyond);
+                row.held = row.held.saturating_sub(beyond);
+                row.remaining = row.remaining.map(|remaining| remaining.saturating_add(beyond));
+                if let Some(limit) = row.limit.filter(|limit| *limit > 0) {
+                    let beyond_ppm = u128::from(beyond) * 1_000_000 / u128::from(limit);
+                    row.ratio_ppm =
+                        row.ratio_ppm.saturating_sub(u64::try_from(beyond_ppm).unwrap_or(u64::MAX));
+                }
+            }
+        }
     }
 
     /// Chooses the headers of the clients that read this format of errors.

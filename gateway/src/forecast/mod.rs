@@ -19,6 +19,8 @@ pub(crate) struct TokenForecast {
     whole: TokenClasses,
     /// The maximum of the completions. 0 if the body has none.
     max_tokens: u64,
+    /// The same, if the gateway has added that maximum to keep the request within a budget.
+    pub(crate) added_max_tokens: u64,
     pub(crate) streams: bool,
     pub(crate) conversation: Conversation,
 }
@@ -73,6 +75,7 @@ impl TokenForecast {
             likely: TokenClasses { input: likely_prompt - cached, cached, output: likely_completion, ..none },
             whole: TokenClasses { input: prompt.saturating_add(stored), output: completion, ..none },
             max_tokens: if is_bounded { completion } else { 0 },
+            added_max_tokens: 0,
             streams: false,
             conversation,
         }

@@ -54,7 +54,7 @@ impl QuotaTarget<'_> {
             .map(|(limit, settings)| QuotaLimit {
                 weights: (limit.unit == Unit::Tokens).then_some(settings.counts),
                 amount_per_minute: compute_amount_per_minute(&limit.rule),
-                has_line: settings.wait_max_ms.is_some(),
+                has_line: policy.wait_max_ms(&limit.id).is_some(),
                 counts_slots: limit.unit == Unit::Slots,
             })
             .collect()

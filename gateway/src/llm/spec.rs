@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use super::answer::{Answer, AnswerNames};
 use super::apis::{APIS, DEFAULT_API, Form};
 use super::batches::BatchApi;
-use super::body::Body;
+use super::body::{Body, KeyPath};
 use super::json::{find_members, scalar};
 use super::media::Medium;
 use super::stored::{IdFields, Reference};
@@ -136,12 +136,16 @@ pub(crate) struct FormSpec {
     pub(super) has_earlier_answer: fn(&Body) -> bool,
     /// Whether the provider puts a stored conversation before the prompt.
     pub(super) continues_stored: fn(&Body) -> bool,
+    /// Where a request names the stored answer that it continues.
+    pub(crate) previous_answer: Option<KeyPath>,
     /// See [`Form::bound_fields`]. Advice names the last one.
     pub(super) bound_fields: &'static [&'static str],
     /// See [`Form::bound_min`].
     pub(super) bound_min: u64,
     /// Whether providers refuse a request that does not limit its completion.
     pub(crate) needs_bound: bool,
+    /// Whether the API itself limits such a completion to a few tokens.
+    pub(crate) has_default_bound: bool,
     /// See [`Form::later_field`].
     pub(super) later_field: Option<&'static str>,
     /// Fields that ask for several completions of one prompt.
@@ -218,9 +222,11 @@ impl FormSpec {
             prompt_fields: &[],
             has_earlier_answer: |_| false,
             continues_stored: |_| false,
+            previous_answer: None,
             bound_fields: &[],
             bound_min: 0,
             needs_bound: false,
+            has_default_bound: false,
             later_field: None,
             choices_fields: &[],
             completed_prompts: |_| 1,

@@ -3,9 +3,9 @@
 
 use serde_json::Value;
 
-use super::Api;
-use super::body::{Body, FILE_IDS, KeyPath};
+use super::body::{Body, FILE_IDS, KeyPath, is_address_member};
 use super::json::{elements, find_members, members};
+use super::{Api, Form};
 
 /// Keys whose values only the caller reads, or that repeat what an earlier answer has cited. A provider opens no file for them.
 const UNREAD: [&str; 10] = [
@@ -71,15 +71,21 @@ impl<'a> Member<'a, '_> {
         }
     }
 
+    /// Whether it names a file by its id or its address, other than a picture.
+    fn links_document(&self) -> bool {
+        let is_address = || {
+            let address = serde_json::from_str::<String>(self.value).unwrap_or_default();
+            address.contains("://") && !address.starts_with("data:")
+        };
+        let is_id = FILE_IDS.contains(&self.key) && self.value.starts_with('"');
+        !self.is_in_picture && (is_id || (is_address_member(self.parent, self.key) && is_address()))
+    }
+
     /// Whether it names content that the provider fetches, other than a picture.
     fn names_unseen_content(&self) -> bool {
-        let is_text = self.value.starts_with('"');
         match (self.parent, self.key) {
-            (_, "file_id" | "file_ids" | "vector_store_ids" | "file_url") => is_text && !self.is_in_picture,
-            ("source" | "video_url" | "audio_url", "url") | (_, "file_data") => {
-                let address = serde_json::from_str::<String>(self.value).unwrap_or_default();
-                address.contains("://") && !address.starts_with("data:") && !self.is_in_picture
-            }
+            _ if self.links_document() => true,
+            (_, "vector_store_ids") => self.value.starts_with('"'),
             ("prompt", "id") => true,
             ("", "input") => {
                 let has = |keys: &[&str]| {
@@ -126,6 +132,38 @@ impl Body {
             self.walk(field, |member| is_named |= member.names_unseen_content());
         }
         is_named
+    }
+}
+
+/// What the provider adds to the prompt in a request's body.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum LinkedPrompt {
+    #[default]
+    Nothing,
+    /// The stored answer with this id, and all that came before it.
+    Answer(String),
+    /// Such an answer, whose size in tokens is known.
+    Tokens(u64),
+    /// A document or a conversation of any size.
+    Unknown,
+}
+
+impl LinkedPrompt {
+    /// The files of the provider's own tools do not count: a tool reads only parts of them.
+    pub(crate) fn from_body(form: Form, body: &Body) -> LinkedPrompt {
+        let spec = form.spec();
+        let mut is_unknown = spec.is_stored && body.raw("conversation").is_some();
+        for field in spec.prompt_fields.iter().filter(|field| **field != "tools" && body.may_link_file(field))
+        {
+            body.walk(field, |member| is_unknown |= member.links_document());
+        }
+        if is_unknown {
+            return LinkedPrompt::Unknown;
+        }
+        let written = spec.previous_answer.and_then(|path| body.find_raw_values(path).last());
+        written
+            .and_then(|id| serde_json::from_str(id).ok())
+            .map_or(LinkedPrompt::Nothing, LinkedPrompt::Answer)
     }
 }
 

@@ -30,9 +30,10 @@ pub(super) fn read_waiter(
     services: &Services,
     incoming: &IncomingRequest,
 ) -> Result<Option<AdmissionWaiter>, ErrorAnswer> {
-    let longest_ms = incoming.policy.extension().limits.values().filter_map(|limit| limit.wait_max_ms).max();
-    // A cancel must not wait for the work that it would end.
+    let policy = &incoming.policy;
+    let longest_ms = policy.plan().limits.iter().filter_map(|limit| policy.wait_max_ms(&limit.id)).max();
     let Some(longest_ms) = longest_ms else { return Ok(None) };
+    // A cancel must not wait for the work that it would end.
     if is_cancel(services, &incoming.head) {
         return Ok(None);
     }

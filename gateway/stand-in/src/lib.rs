@@ -7,8 +7,8 @@
 //! `max_output_tokens`), or up to 20. Claude Code and Codex always allow a very long answer, so theirs ends after 20 tokens.
 //! For well-known models, the field `model` of the answer has a dated name, as at OpenAI and Anthropic.
 //!
-//! `GET` and `DELETE /v1/responses/{id}` and `POST /v1/responses/{id}/cancel` answer with the id, if it is one of the stand-in. A
-//! response with `background: true` is `queued` first, then `in_progress` as long as its last token takes at the ordered pace. It goes
+//! `GET` and `DELETE /v1/responses/{id}` and `POST /v1/responses/{id}/cancel` answer with the id and the usage, if it is one of the stand-in.
+//! A response with `background: true` is `queued` first, then `in_progress` as long as its last token takes at the ordered pace. It goes
 //! on if its stream is cut, and its stream ends if it is cancelled. The same request has the same id.
 //!
 //! It also makes images, speech, transcripts, ranks and moderations. A model whose name begins with `dall-e` reports no usage, and one
@@ -38,6 +38,7 @@
 //! | `stand_in_tokens` | length of the answer, whatever `max_tokens` says: for very long streams, and for overruns |
 //! | `stand_in_stop_after` | the answer ends by itself after so many tokens, unless `max_tokens` is lower |
 //! | `stand_in_strict` | `1`: refuse what OpenAI and Anthropic refuse, such as a wrong content type or `tool_choice` without tools |
+//! | `stand_in_context_tokens` | like vLLM: the answer ends with the context, and a prompt and `max_tokens` that exceed it get 400 |
 //! | `stand_in_status` | fail with this status, 400 to 599, before the first byte |
 //! | `stand_in_cut_after` | close the connection after so many events; `0`: before the first byte. Without a stream: in the middle |
 //! | `stand_in_stall_after` | send nothing more after so many events, and keep the connection; `0`: never begin |

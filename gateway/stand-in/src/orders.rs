@@ -42,6 +42,8 @@ pub struct Orders {
     pub stop_after: Option<u64>,
     /// Refuse what real providers refuse.
     pub is_strict: bool,
+    /// The model's context: the most tokens of the prompt and the answer together.
+    pub context_tokens: Option<u64>,
     /// Fail with this status.
     pub status: Option<StatusCode>,
     /// Close the connection after so many events.
@@ -99,6 +101,7 @@ impl Orders {
             "tokens" => self.tokens = Some(number(value)?),
             "stop_after" => self.stop_after = Some(number(value)?),
             "strict" => self.is_strict = number(value)? > 0,
+            "context_tokens" => self.context_tokens = Some(number(value)?),
             "status" => self.status = Some(status(number(value)?)?),
             "cut_after" => self.cut_after = Some(number(value)?),
             "stall_after" => self.stall_after = Some(number(value)?),

@@ -116,7 +116,11 @@ impl ModelRequest {
     /// Tokens of each answer, reasoning included.
     pub fn completion_tokens(&self) -> u64 {
         let asked = self.orders.tokens.or(self.max_tokens.into_iter().chain(self.orders.stop_after).min());
-        asked.unwrap_or(TOKENS_DEFAULT).min(TOKENS_MAX)
+        let room = self
+            .orders
+            .context_tokens
+            .map_or(TOKENS_MAX, |context| context.saturating_sub(self.prompt_tokens));
+        asked.unwrap_or(TOKENS_DEFAULT).min(TOKENS_MAX).min(room)
     }
 
     /// Tokens of the reasoning, which is not shown.

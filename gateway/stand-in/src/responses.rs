@@ -1,10 +1,15 @@
 //! The mock provider's answers to `POST /v1/responses`. The output is always one text message.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::answer::{self, CREATED, RESPONSE_NAMES};
 use super::error::{Provider, ProviderError};
 use super::events::{Event, Events};
+use super::limits::REQUESTS_KEPT;
 use super::request::ModelRequest;
 use super::routes::Endpoint;
 
@@ -17,6 +22,26 @@ pub const ENDPOINT: Endpoint = Endpoint {
     whole: |request| Ok(build_answer(request)?.to_string()),
     events: Some(events),
 };
+
+/// The id and the usage of the last responses. Clones share them.
+#[derive(Clone, Default)]
+pub struct StoredUsages(Arc<Mutex<VecDeque<(String, Value)>>>);
+
+impl StoredUsages {
+    /// Keeps the usage of a request's response.
+    pub fn keep(&self, request: &ModelRequest) {
+        let mut last = self.0.lock();
+        if last.len() == REQUESTS_KEPT {
+            last.pop_front();
+        }
+        last.push_back((id(request), answer::usage(request, RESPONSE_NAMES)));
+    }
+
+    /// `None` if the response is not among the last ones.
+    pub fn find(&self, id: &str) -> Option<Value> {
+        self.0.lock().iter().rfind(|(known, _)| known == id).map(|(_, usage)| usage.clone())
+    }
+}
 
 /// The id of the response.
 pub fn id(request: &ModelRequest) -> String {

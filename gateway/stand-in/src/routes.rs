@@ -66,13 +66,18 @@ struct StandInState {
     /// The default orders. A request can override them.
     default_orders: Arc<Orders>,
     background: Background,
+    usages: responses::StoredUsages,
 }
 
 /// All routes of the stand-in.
 pub fn routes(seen: Seen, default_orders: Orders) -> Router {
     let batches = batches::routes(default_orders.clone());
-    let shared =
-        StandInState { seen, default_orders: Arc::new(default_orders), background: Background::default() };
+    let shared = StandInState {
+        seen,
+        default_orders: Arc::new(default_orders),
+        background: Background::default(),
+        usages: responses::StoredUsages::default(),
+    };
     let mut routes = Router::new()
         .route("/v1/models", get(models))
         .route("/v1/responses/{id}", get(serve_stored_response).delete(serve_stored_response))
@@ -140,8 +145,11 @@ async fn answer(
     }
 
     // Answer with a queued background response, a stream, or one document.
-    let is_background = endpoint.path == responses::ENDPOINT.path
-        && request.fields.get("background") == Some(&Value::Bool(true));
+    let is_response = endpoint.path == responses::ENDPOINT.path;
+    let is_background = is_response && request.fields.get("background") == Some(&Value::Bool(true));
+    if is_response && !is_background {
+        shared.usages.keep(&request);
+    }
     if is_background {
         let queued = shared.background.begin(&request);
         if !request.stream {
@@ -173,6 +181,16 @@ fn check_request(
 ) -> Result<(), ProviderError> {
     if request.orders.is_strict {
         strict::check(provider, headers, request).inspect_err(|_| entry.end(RequestEnd::Failed))?;
+    }
+    if let Some(context) = request.orders.context_tokens
+        && request.prompt_tokens + request.max_tokens.unwrap_or(1) > context
+    {
+        entry.end(RequestEnd::Failed);
+        // vLLM names both fields, whichever the request has.
+        let problem = format!(
+            "max_tokens or max_completion_tokens and the prompt exceed the context of {context} tokens"
+        );
+        return Err(ProviderError::invalid("max_tokens", problem));
     }
     if let Some(field) = request.orders.refuses.iter().find(|field| request.fields.contains_key(*field)) {
         entry.end(RequestEnd::Failed);
@@ -235,8 +253,8 @@ async fn models() -> Response {
     }))
 }
 
-/// Returns a stored response. The stand-in stores only background responses. So it also answers for any other id that it could
-/// have issued.
+/// Returns a stored response. The stand-in stores only background responses whole. So it also answers for any other id that it
+/// could have issued.
 async fn serve_stored_response(
     State(shared): State<StandInState>,
     method: Method,
@@ -250,9 +268,9 @@ async fn serve_stored_response(
     let has_mock_id_format = id.strip_prefix("resp_").is_some_and(|mark| mark.len() == 16);
     match found {
         Found::Response(response) => Ok(document(&response)),
-        Found::Other if has_mock_id_format => {
-            Ok(document(&json!({"id": id, "object": "response", "status": "completed"})))
-        }
+        Found::Other if has_mock_id_format => Ok(document(
+            &json!({"id": id, "object": "response", "status": "completed", "usage": shared.usages.find(&id)}),
+        )),
         Found::Other | Found::Deleted => {
             Err(ProviderError::new(StatusCode::NOT_FOUND, format!("Response with id '{id}' not found.")))
         }

@@ -61,7 +61,7 @@ impl Company {
         self.expect_answer("bo", "analysis", "/v1/messages", with_tool).await;
 
         for number in 0..2 * SLOTS {
-            let body = json!({"model": CLAUDE, "input": format!("Task {number}"), "background": true,
+            let body = json!({"model": CLAUDE, "input": format!("Task {number}"), "background": true, "max_output_tokens": 4_000,
                 "metadata": {"stand_in_tokens": 3_000, "stand_in_tokens_per_s": 1}});
             self.expect_answer("job", "night", "/v1/responses", body).await;
         }

@@ -68,6 +68,15 @@ async fn a_stream_with_remote_tools_is_stopped_and_pays_like_a_lost_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_local_tool_is_not_remote_by_its_name() {
+    let world = world().await;
+    let trial = Trial::alone(&world, &[events(&[ROLE, WORD, WAIT, WORD, WAIT, FINISH, USAGE])], |_| {}).await;
+    let mut request = request();
+    request["tools"] = json!([{"type": "function", "function": {"name": "mcp__shop__find"}}]);
+    assert_eq!(leave_at(&trial, CHAT, request, WORD).await, USED);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stream_that_times_out_after_its_beginning_pays_like_a_lost_one() {
     let world = world().await;
     let reasoning = r#"{"type":"response.output_item.added","item":{"type":"reasoning"}}"#;

@@ -8,7 +8,8 @@ const ID: &str = "x-holdfast-request-id";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_response_has_an_id_that_leads_to_its_reservation() {
-    let limit = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: year } }\n";
+    let limit =
+        "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: year }, wait_max: 0 }\n";
     let world = World::new(&plan("", limit)).await;
     let gateway = world.gateway("a", |config| config.requests.stream_head_ms = 1).await;
     for orders in [json!({}), json!({"stand_in_status": 500}), json!({"stand_in_delay_ms": 100})] {

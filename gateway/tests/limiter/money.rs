@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tonic::codegen::Service;
 
 use super::open;
-use crate::admission::entry_points::{ENTRY_POINTS, EntryPoints, Outcome};
+use crate::admission::entry_points::{ENTRY_POINTS, EntryPoint, EntryPoints, Outcome};
 use crate::api::reservations::{new_id, post, report, reserve, with};
 use crate::client::chat;
 use crate::record::rows;
@@ -74,33 +74,49 @@ async fn the_example_and_the_gateway_book_the_same_for_the_same_chats() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_entry_point_counts_requests_that_state_no_money() {
+async fn a_program_cannot_pass_a_limit_on_money_by_leaving_out_the_money() {
+    let free = format!("{PRICED}tenants:\n  free: {{ limits: {{ money: unlimited }} }}\n");
+    let world = World::new(&plan("", &free)).await;
+    let gateways = world.gateways(|_| {}).await;
+    let ask = async |tenant: &str, model: Value| {
+        let body = json!({"route": "chat", "model": model, "amounts": {"tokens": 100_000}});
+        reserve(&gateways, tenant, new_id(&world), body).await
+    };
+    let refused = ask("acme", json!("large")).await;
+    assert_eq!(refused.status, 400);
+    assert!(refused.text.contains("micros is missing"), "{}", refused.text);
+    with(200, &ask("free", json!("large")).await);
+    with(200, &ask("acme", json!("unpriced")).await);
+    with(200, &ask("acme", Value::Null).await);
+
+    // The other gateway gets the settlement.
+    for (used, money) in
+        [(json!({"tokens": 5}), 45), (json!({"tokens": 0}), 45), (json!({"tokens": 5, "micros": 1}), 46)]
+    {
+        let id = new_id(&world);
+        let body =
+            json!({"route": "chat", "model": "large", "amounts": {"tokens": 10, "micros": 90}, "start": {}});
+        with(200, &reserve(&gateways, "beta", id, body).await);
+        with(200, &post(&gateways, "beta", id, "settle", json!({"used": used})).await);
+        assert_eq!(world.used("beta", "money").await, money);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_entry_point_counts_admitted_requests_that_state_no_money() {
     let world = World::new(&plan("", PRICED)).await;
     let entries = EntryPoints::start(&world, &world.cluster.configs[0].client.listen, 30_000).await;
     entries.envoy.until_healthy().await;
     for entry in ENTRY_POINTS {
-        assert_eq!(entries.ask(&world, entry, "acme", "large", 5).await, Outcome::Runs);
+        // The proxy refuses a model without a price.
+        let runs = entries.ask(&world, entry, "acme", "unpriced", 5).await == Outcome::Runs;
+        assert_eq!(runs, !matches!(entry, EntryPoint::Proxy), "{entry:?}");
     }
-    // The proxy states money, so the count of its process is that of the JSON API.
     entries.until_metric("holdfast_gateway_money_unstated_total", 1).await;
 
     let gateway = &entries.gateway;
     with(200, &report(gateway, "acme", new_id(&world), 5).await);
-    for used in [json!({"tokens": 5}), json!({"tokens": 0}), json!({"tokens": 5, "micros": 0})] {
-        let id = new_id(&world);
-        with(
-            200,
-            &reserve(
-                gateway,
-                "acme",
-                id,
-                json!({"route": "chat", "amounts": {"tokens": 9, "micros": 9}, "start": {}}),
-            )
-            .await,
-        );
-        with(200, &post(gateway, "acme", id, "settle", json!({"used": used})).await);
-    }
-    assert!(gateway.get("/metrics", &[]).await.text.contains("money_unstated_total 3\n"));
+    assert!(gateway.get("/metrics", &[]).await.text.contains("money_unstated_total 2\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

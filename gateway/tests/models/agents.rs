@@ -101,7 +101,7 @@ async fn a_caller_may_wait_for_what_is_only_held() {
     for (every, headers) in
         [("lifetime", &ACME[..]), ("year", &ACME[..]), ("lifetime", &CODEX[..]), ("year", &CLAUDE[..])]
     {
-        let world = World::new(&budget("", every, "")).await;
+        let world = World::new(&budget("", every, "").replace("micros,", "micros, wait_max: 0,")).await;
         let gateway = world.gateway("a", |config| config.upstream.dialect = Dialect::Both).await;
         answered(
             &reserve(

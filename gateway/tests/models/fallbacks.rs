@@ -350,6 +350,7 @@ async fn a_budget_without_room_for_a_second_hold_causes_no_false_alert_and_no_wr
 
     let answer = ask(&gateway, "acme", json!({"a": "504"})).await;
     assert_eq!(answer.document()["id"], "c", "{}", answer.text);
+    assert!(gateway.get("/metrics", &[]).await.text.contains("holdfast_gateway_wait_seconds_count 0\n"));
     assert_eq!(paid(&world, "acme").await, (1, 1));
     assert_no_alert(&world, "acme").await;
 

@@ -30,6 +30,18 @@ const OF_CALLS: &[(&str, CallTest)] = &[
     ("an answer exceeds its hold", |evidence, trace| {
         trace.sum_bill(Unit::Tokens) > evidence.bound_hold(trace, Unit::Tokens) as i64
     }),
+    ("a linked prompt is answered", |_, trace| {
+        trace.request.linked_tokens > 0 && trace.find_delivered().is_some()
+    }),
+    ("a crowded budget adds a maximum", |evidence, trace| {
+        let usual = evidence.first_setup().completion_tokens();
+        trace.request.max_tokens.is_none()
+            && trace.attempts.iter().any(|attempt| attempt.max_tokens > Some(usual))
+    }),
+    ("a provider rejects an added maximum", |_, trace| !trace.repeats_without_maximum.is_empty()),
+    ("a request waits for a budget of the first plan", |evidence, trace| {
+        evidence.first_setup().is_first_plan && has_waited(evidence, trace)
+    }),
     ("an alias is answered", |_, trace| is_alias(&trace.request.model) && trace.find_delivered().is_some()),
     ("a cloud's spelling is answered", |_, trace| {
         let is_spelled = Model::ALL.iter().any(|model| model.spellings()[2] == trace.request.model);

@@ -174,7 +174,7 @@ impl Replay<'_> {
     fn has_line(&self, refused: &RefusalFacts) -> bool {
         let limit = refused.limit.as_ref().and_then(|limit| limit.parse().ok());
         self.replayed.book.plan().zip(limit).is_some_and(|(active, limit)| {
-            PlanExtension::read(&active.plan, &active.document).wait_max_ms(&limit).is_some()
+            PlanExtension::read(&active.plan, &active.document).wait_max_ms(&active.plan, &limit).is_some()
         })
     }
 

@@ -23,9 +23,9 @@ use crate::limits::{ID_AHEAD_MS, LABEL_BYTES_PER_COST};
 use crate::member::RetireMember;
 use crate::registry::WriteEntry;
 use crate::rules::{
-    ACT_EVENTS, CEILING_REFUSALS, DISPUTES, KEY_OPTIONS, LABELS_NEED, LOWERED_HOLDS, MEMBER_CHANGES, Need,
-    RECORD_NEED, REFUNDS, REGISTRY, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_holder,
-    need_of_shards, need_of_webhook, needs_version,
+    ACT_EVENTS, CEILING_REFUSALS, DISPUTES, KEY_OPTIONS, LABELS_NEED, MEMBER_CHANGES, Need, RECORD_NEED,
+    REFUNDS, REGISTRY, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_holder, need_of_shards,
+    need_of_webhook, needs_version,
 };
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
 use crate::traffic::ReportTraffic;
@@ -96,7 +96,7 @@ table::commands! {
     /// Lower what a started reservation holds, without ending it.
     LowerHold(LowerHold) {
         apply: book.apply_lower_hold(it),
-        needs: needs_version(LOWERED_HOLDS, "lowering a hold"),
+        needs: it.need(),
         actor: None,
         reservation: it.id,
     }

@@ -65,9 +65,9 @@ impl Book {
         // If there is no room for new accounts, the enforced lane refuses the report. The shadow lane accepts it, but
         // books it on no limit.
         let (mut legs, shadow) = match (self.check_new_accounts(&unopened), path.lane) {
-            (Ok(()), Lane::Enforced) => (self.hold_path(path, &amounts, None, unopened), None),
+            (Ok(()), Lane::Enforced) => (self.hold_path(path, &amounts, None, None, unopened), None),
             (Ok(()), Lane::Shadow) => (
-                self.hold_path(path, &amounts, None, unopened),
+                self.hold_path(path, &amounts, None, None, unopened),
                 Some(ShadowDecision::Admitted { tier: Tier::Normal }),
             ),
             (Err(refusal), Lane::Enforced) => return Err(refusal),
@@ -78,6 +78,7 @@ impl Book {
             requested: amounts,
             amounts,
             rate_tokens: None,
+            budget_hold: None,
             tier: Tier::Normal,
             legs: legs.clone(),
             shadow,

@@ -10,8 +10,8 @@ impl Book {
         let (row_index, row) = self.require_reservation(report.id)?;
         self.check_operation(&row, &report.operation)?;
         match self.current_state(&row) {
-            State::Started => self.make_unknown(row_index, row),
-            State::UsageUnknown => self.make_unknown_if_overdue(row_index, row),
+            State::Started => self.make_unknown(row_index, row)?,
+            State::UsageUnknown => self.make_unknown_if_overdue(row_index, row)?,
             state => return Err(Refusal::WrongState { state }),
         }
         Ok(CommandOutcome::Reservation(row_index))

@@ -8,8 +8,8 @@ use crate::plan::Route;
 use crate::record::Lane;
 use crate::unit::{Amounts, Unit};
 
-/// Refuses `key_only` and `rate_tokens` from all but a gateway. Nobody else could tell whether the receipt is for the same
-/// request, and a caller could pass its rates with a small number.
+/// Refuses `key_only`, `rate_tokens` and `worst_case` from all but a gateway. Nobody else could tell whether the receipt is for the same
+/// request. A caller could pass its rates with a small number, or block shared budgets with a large one.
 pub(crate) fn check_gateway_options(options: &ReserveOptions, by_gateway: bool) -> Result<(), Refusal> {
     const PROBLEM: &str = "can be set only by a gateway, for a request that it runs itself";
     if options.key_only && !by_gateway {
@@ -17,6 +17,9 @@ pub(crate) fn check_gateway_options(options: &ReserveOptions, by_gateway: bool) 
     }
     if options.rate_tokens.is_some() && !by_gateway {
         return Err(invalid("rate_tokens", PROBLEM));
+    }
+    if options.worst_case.is_some() && !by_gateway {
+        return Err(invalid("worst_case", PROBLEM));
     }
     Ok(())
 }

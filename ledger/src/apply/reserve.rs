@@ -4,7 +4,7 @@ use crate::answer::{Refusal, State};
 use crate::apply::CommandOutcome;
 use crate::apply::context::{CommandContext, Shortcuts};
 use crate::apply::request_checks::check_gateway_options;
-use crate::book::{Admission, Book, BookReservation, Ceiling, Path};
+use crate::book::{Admission, Book, BookReservation, Ceiling, Granted, Path};
 use crate::command::{Request, Reserve};
 use crate::record::Lane;
 
@@ -56,18 +56,33 @@ impl Book {
         path.check_labels()?;
         self.check_accounts_under_old_rules(Lane::Enforced)?;
         self.check_legs(path)?;
+        self.check_stated_money(path, request, context.options, self.header.clock_ms)?;
 
         // Bring each limit's balance up to now, and judge.
         let unopened = self.touch_path(path, &requested)?;
         let rate_tokens = self.find_rate_tokens(path, request, context.options, &unopened);
-        let granted = self.grant(path, &requested, rate_tokens, request, context.options, &unopened);
-        let (amounts, tier) = granted.inspect_err(|_| self.note_refusal(path, &request.amounts_least()))?;
+        let granted = match &context.options.worst_case {
+            Some(worst_case) => self.grant_worst_case(path, worst_case, rate_tokens, request, &unopened),
+            None => self.grant(path, &requested, rate_tokens, request, context.options, &unopened),
+        };
+        let Granted { amounts, tier, budget_hold } =
+            granted.inspect_err(|_| self.note_refusal(path, &request.amounts_least()))?;
         self.check_new_accounts(&unopened)?;
 
         // Hold. Nothing can refuse from here on.
-        let legs = self.hold_path(path, &amounts, rate_tokens, unopened);
+        let legs = self.hold_path(path, &amounts, rate_tokens, budget_hold.as_ref(), unopened);
         let by_gateway = context.is_by_gateway();
-        Ok(Admission { requested, amounts, rate_tokens, tier, legs, shadow: None, hold_times, by_gateway })
+        Ok(Admission {
+            requested,
+            amounts,
+            rate_tokens,
+            budget_hold,
+            tier,
+            legs,
+            shadow: None,
+            hold_times,
+            by_gateway,
+        })
     }
 
     #[inline]

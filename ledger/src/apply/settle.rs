@@ -17,7 +17,7 @@ use crate::labels::{KEY, Labels, LineageId};
 use crate::limits::FREEZES_PER_TENANT_MAX;
 use crate::plan::{LabelSource, Level, Route};
 use crate::record::{Freeze, FreezeCause, FreezeScope, Lane, Leg};
-use crate::rules::{NARROW_FREEZES, UNKNOWN_USAGE_ENDS};
+use crate::rules::{NARROW_FREEZES, STATED_MONEY, UNKNOWN_USAGE_ENDS};
 use crate::unit::{Amounts, Unit};
 use crate::usage::Details;
 
@@ -33,15 +33,21 @@ impl Book {
         let (row_index, mut row) = self.require_reservation(settle.id)?;
         self.check_operation(&row, &settle.operation)?;
         let state = self.current_state(&row);
-        let actual = actual_amounts(&row, &settle.actual, settle.estimated)?;
+        let stated = actual_amounts(&row, &settle.actual, settle.estimated)?;
+        let actual = if self.header.rules_version >= STATED_MONEY && !settle.estimated {
+            actual_amounts(&row, &settle.actual.with_proportional_money(&row.reserved), false)?
+        } else {
+            stated
+        };
         // The usage was unknown for so long that the ledger booked the held amounts. This late settlement corrects
         // them.
         if row.extras.as_ref().is_some_and(|extras| extras.settled_as_held) {
             return self.correct_usage(row_index, row, actual, context.details);
         }
-        // A repeated settlement must equal the first one.
+        // A repeated settlement must equal the first one, which may have been booked under earlier rules.
         if let Some(ended) = &row.ended {
-            let same = ended.actual == actual && row.estimate().is_some() == settle.estimated;
+            let same =
+                [actual, stated].contains(&ended.actual) && row.estimate().is_some() == settle.estimated;
             if same {
                 return Ok(CommandOutcome::Reservation(row_index));
             }
@@ -81,7 +87,8 @@ impl Book {
         let id = row.id;
         let rate_debt = self.end_rate_legs(row, legs, &actual, rate_tokens);
         let breach = self.find_breach(row, &actual, None);
-        let excess = self.find_excess(row, &actual, &row.reserved);
+        let held = row.budget_hold().map_or(row.reserved, |hold| row.reserved.raised_to(&hold.amounts));
+        let excess = self.find_excess(row, &actual, &held);
         let mut debts = if excess == Excess::NONE {
             self.end_legs(id, legs, &actual)
         } else {

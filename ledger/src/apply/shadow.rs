@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::answer::{Refusal, Tier};
 use crate::apply::context::CommandContext;
 use crate::apply::request_checks::{check_form, find_unit_over_reservation_max};
-use crate::book::{Admission, Book, Legs, Path};
+use crate::book::{Admission, Book, Granted, Legs, Path};
 use crate::capacity::ReserveOptions;
 use crate::command::Request;
 use crate::record::Lane;
@@ -39,7 +39,17 @@ impl Book {
         // The caller is granted all that it requested, even if less is held in the shadow lane.
         let amounts = requested;
         let by_gateway = context.is_by_gateway();
-        Ok(Admission { requested, amounts, rate_tokens, tier, legs, shadow, hold_times, by_gateway })
+        Ok(Admission {
+            requested,
+            amounts,
+            rate_tokens,
+            budget_hold: None,
+            tier,
+            legs,
+            shadow,
+            hold_times,
+            by_gateway,
+        })
     }
 
     /// Returns the tier, the legs, and what the rate legs among them hold.
@@ -57,7 +67,7 @@ impl Book {
             .touch_path(path, requested)
             .map_err(|_| ShadowDecision::Undecided(Undecided::EpochBounds))?;
         let rate_tokens = self.find_rate_tokens(path, request, options, &unopened);
-        let (amounts, tier) =
+        let Granted { amounts, tier, .. } =
             self.grant(path, requested, rate_tokens, request, options, &unopened).map_err(|refusal| {
                 refusal
                     .rejection()
@@ -65,6 +75,6 @@ impl Book {
                     .map_or(ShadowDecision::Undecided(Undecided::AccountsMax), ShadowDecision::Rejected)
             })?;
         self.check_new_accounts(&unopened).map_err(is_full)?;
-        Ok((tier, self.hold_path(path, &amounts, rate_tokens, unopened), rate_tokens))
+        Ok((tier, self.hold_path(path, &amounts, rate_tokens, None, unopened), rate_tokens))
     }
 }

@@ -1,17 +1,21 @@
 //! The options of a reserve command. A caller can choose to wait for a full limit instead of being refused. A gateway
 //! can reserve on the quota of an upstream for one attempt to call it, and list the other names of the model.
-//! It can also give the request's rates an amount of their own.
+//! It can also give the request's rates an amount of their own, and tell its budgets the worst case.
 
 mod attempt;
 mod line;
+mod worst_case;
 
 use std::sync::Arc;
 
 pub use self::attempt::UpstreamAttempt;
 pub use self::line::{BalanceDemand, Demand, LineRefusal, Waiting};
+pub use self::worst_case::{BudgetHold, WorstCase};
 use crate::ids::{ReservationId, UpstreamName};
 use crate::plan::OtherNames;
-use crate::rules::{KEYED_RETRIES, Need, PROVIDER_QUOTAS, RATE_TOKENS, needs_version};
+use crate::rules::{
+    BUDGET_HOLDS, KEYED_RETRIES, Need, PROVIDER_QUOTAS, RATE_TOKENS, STATED_MONEY, needs_version,
+};
 
 /// What a reserve says beside its request. It is no part of the request's digest. A report and the issue of a shard can
 /// have only `other_names`, and a settlement only `rate_tokens`.
@@ -36,6 +40,11 @@ pub struct ReserveOptions {
     /// Only for a gateway. The attempt that will follow the admission. The request also waits for the quotas of this attempt.
     /// Only the leader reads this; it is not written to the log.
     pub next_attempt: Option<Box<UpstreamAttempt>>,
+    /// Only for a gateway, if the request's amounts are only an estimate. Its [budgets](crate::plan::Limit::is_budget) then hold
+    /// more. It implies `full_rate`, and has no effect in the shadow lane.
+    pub worst_case: Option<Box<WorstCase>>,
+    /// Whether the request costs money that it does not state. It is then invalid if a finite limit on money applies.
+    pub needs_money: bool,
 }
 
 /// A caller's wish to wait in line.
@@ -59,6 +68,8 @@ impl ReserveOptions {
             key_only: false,
             rate_tokens: None,
             next_attempt: None,
+            worst_case: None,
+            needs_money: false,
         };
         &NONE
     }
@@ -80,11 +91,19 @@ impl ReserveOptions {
             || self.full_rate
             || self.key_only
             || self.rate_tokens.is_some()
+            || self.worst_case.is_some()
+            || self.needs_money
             || !self.other_names.is_empty()
     }
 
     /// The version requirement of the newest option that is set.
     pub(crate) fn need(&self) -> Option<Need> {
+        if self.worst_case.is_some() {
+            return needs_version(BUDGET_HOLDS, "a reserve with `worst_case`");
+        }
+        if self.needs_money {
+            return needs_version(STATED_MONEY, "a reserve with `needs_money`");
+        }
         if self.key_only {
             return needs_version(KEYED_RETRIES, "a reserve with `key_only`");
         }

@@ -303,6 +303,7 @@ fn price_facts(prices: &PriceBook, extension: &PlanExtension) -> Facts {
     let unknown = match unknown {
         UnknownPrice::Refuse => "refuse".to_owned(),
         UnknownPrice::Ceiling(price) => write_price(price),
+        UnknownPrice::OfMakers(price) => write_price(price) + ", only makers",
     };
     put(&mut facts, "unknown", Some(unknown));
     facts

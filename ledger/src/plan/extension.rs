@@ -9,7 +9,7 @@ use super::matching::part_matches;
 use super::other_names::OtherNames;
 use super::{CLASSES, Limit, Plan, Shape, TokenClasses, Wording};
 use crate::ids::LimitId;
-use crate::limits::RATE_PER_MS_MAX;
+use crate::limits::{BUDGET_WAIT_MS, RATE_PER_MS_MAX};
 use crate::unit::Unit;
 
 /// What a document says beyond its [`Plan`]. See [`PlanExtension::read`].
@@ -38,7 +38,7 @@ pub struct PriceExtension {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LimitExtension {
-    /// How long a request may wait for the limit, ms.
+    /// The key `wait_max`, ms. [`PlanExtension::wait_max_ms`] also knows the default.
     pub wait_max_ms: Option<u64>,
     /// Patterns for the upstreams whose quota the limit describes. Empty for other limits.
     pub upstreams: Vec<String>,
@@ -90,8 +90,12 @@ impl fmt::Display for TokenWeights {
 
 impl PlanExtension {
     /// How long a request may wait for a limit, ms. `None`: the limit refuses at once.
-    pub fn wait_max_ms(&self, limit: &LimitId) -> Option<u64> {
-        self.limits.get(limit)?.wait_max_ms
+    pub fn wait_max_ms(&self, plan: &Plan, limit: &LimitId) -> Option<u64> {
+        match self.limits.get(limit).and_then(|extension| extension.wait_max_ms) {
+            Some(0) => None,
+            Some(stated_ms) => Some(stated_ms),
+            None => plan.limit(limit)?.is_budget().then_some(BUDGET_WAIT_MS),
+        }
     }
 
     /// The limits on a provider's model at an upstream, by id.
@@ -128,6 +132,11 @@ impl Limit {
     /// Whether it describes a provider's quota. It then counts attempts at upstreams, and no request of a tenant.
     pub fn is_upstream_limit(&self) -> bool {
         self.matches.route == [NO_ROUTE]
+    }
+
+    /// Whether it is a *budget*: a total of tokens or money for a period.
+    pub fn is_budget(&self) -> bool {
+        matches!(self.unit, Unit::Tokens | Unit::Micros) && matches!(self.shape, Shape::Period { .. })
     }
 
     /// Whether it is a *rate*: a bucket of tokens whose `per` is at most a minute, and that is no limit of an upstream.

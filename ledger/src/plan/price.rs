@@ -132,6 +132,8 @@ pub enum UnknownPrice {
     Refuse,
     /// It has this price.
     Ceiling(Arc<Price>),
+    /// It has this price if it is a model of a big maker. Only a gateway can tell that. Other models are refused.
+    OfMakers(Arc<Price>),
 }
 
 /// Prices by model. It is part of a plan and changes with its generation.
@@ -154,7 +156,7 @@ impl PriceBook {
         let known = fits.max_by_key(|(pattern, _)| pattern.len()).map(|(_, price)| price);
         known.or(match &self.unknown {
             UnknownPrice::Refuse => None,
-            UnknownPrice::Ceiling(price) => Some(price),
+            UnknownPrice::Ceiling(price) | UnknownPrice::OfMakers(price) => Some(price),
         })
     }
 }

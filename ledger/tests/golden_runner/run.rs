@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use holdfast_ledger::answer::{Answer, Refusal};
-use holdfast_ledger::capacity::ReserveOptions;
+use holdfast_ledger::capacity::{ReserveOptions, WorstCase};
 use holdfast_ledger::command::{
     AdvanceWebhook, Command, Correct, EntryHeader, EpochBounds, Freeze, LowerHold, PublishPlan, Release,
     RemoveCredential, Renew, Report, ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, Sender,
@@ -417,6 +417,7 @@ impl Run {
 
     /// `from=gateway`, `from=operator`, or `from=TENANT` for a caller, names the sender. `upstream=NAME`, `rate=full` and `only=key` are options
     /// of a reserve. `names=A,B` are the other names of the model. `rate_tokens=N` goes with a reserve or a settlement.
+    /// `prompt_tokens=N`, `capped_tokens=N` and `uncapped_tokens=N` are a worst case, and `needs=money` is an option too.
     fn command(&mut self, words: &Words, document: &[String]) -> Command {
         let sender = words.option("from").map(|name| match name {
             "gateway" => Sender::Gateway,
@@ -432,6 +433,14 @@ impl Run {
             key_only: words.option("only") == Some("key"),
             rate_tokens: words.option("rate_tokens").map(|amount| amount.parse().unwrap()),
             next_attempt: None,
+            worst_case: Some(WorstCase {
+                prompt: words.amounts_with("prompt_"),
+                capped: words.amounts_with("capped_"),
+                uncapped: words.amounts_with("uncapped_"),
+            })
+            .filter(|worst_case| *worst_case != WorstCase::default())
+            .map(Box::new),
+            needs_money: words.option("needs") == Some("money"),
         };
         labels::command(words).unwrap_or_else(|| {
             self.plain_command(words, document)
@@ -519,7 +528,12 @@ impl Run {
             }
             "lower" => {
                 let id = self.id(words);
-                Command::LowerHold(LowerHold { id, operation: operation(), amounts: words.amounts() })
+                Command::LowerHold(LowerHold {
+                    id,
+                    operation: operation(),
+                    amounts: words.amounts(),
+                    on_budgets: words.amounts_with("budget_"),
+                })
             }
             "release" => Command::Release(Release { id: self.id(words) }),
             "renew" => {

@@ -100,6 +100,10 @@ pub fn receipt(receipt: &Receipt) -> String {
     if !extras.asked.is_empty() {
         text += &format!(" of {}", amounts(&extras.asked));
     }
+    if let Some(hold) = &extras.budget_hold {
+        let maximum = if hold.needs_maximum { " with a maximum" } else { "" };
+        text += &format!(", on budgets {}{maximum}", amounts(&hold.amounts));
+    }
     text += &format!(", generation {}", receipt.generation);
     text += &shown(&receipt.hold.labels);
     if let Some(key) = &extras.key {

@@ -616,6 +616,15 @@ impl Model {
         for unit in [Unit::Tokens, Unit::Micros].into_iter().filter(|_| settle.estimated) {
             said.set(unit, said.get(unit).or(known.receipt.reserved.get(unit)));
         }
+        let stated = actual_of(known.receipt.reserved, said);
+        // Money that is left out follows the tokens.
+        let held = |unit: Unit| known.receipt.reserved.get(unit).map(u128::from);
+        if let (None, Some(tokens), Some(micros), Some(held_tokens @ 1..)) =
+            (said.get(Unit::Micros), said.get(Unit::Tokens), held(Unit::Micros), held(Unit::Tokens))
+        {
+            let share = (micros * u128::from(tokens)).div_ceil(held_tokens);
+            said.set(Unit::Micros, Some(u64::try_from(share).unwrap_or(u64::MAX)));
+        }
         let actual = actual_of(known.receipt.reserved, said);
         if settle.actual.iter().any(|(unit, used)| used > 0 && actual.get(unit).is_none()) {
             return Verdict::Invalid;
@@ -624,7 +633,8 @@ impl Model {
             return self.correct_to(at, actual);
         }
         if let Some(settled) = known.receipt.actual {
-            let same = settled == actual && known.receipt.estimated == settle.estimated;
+            let same =
+                (settled == actual || settled == stated) && known.receipt.estimated == settle.estimated;
             return if same { known.sketch(now) } else { Verdict::Conflict(state) };
         }
         self.end_with(at, actual, settle.estimated)

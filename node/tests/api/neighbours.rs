@@ -4,7 +4,7 @@ use holdfast_client::{CallError, Client, Command, Done, ErrorReason, Request, Re
 use holdfast_ledger::command::SetKey;
 use holdfast_ledger::credential::KeyOptions;
 use holdfast_proto::convert::answers::Decided;
-use holdfast_proto::ledger::command::{Correct, Release, Renew, Report, ReportUnknown, Settle};
+use holdfast_proto::ledger::command::{Correct, LowerHold, Release, Renew, Report, ReportUnknown, Settle};
 use holdfast_proto::ledger::credential::Holder;
 use holdfast_proto::ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_proto::ledger::{Amounts, Receipt, Unit, command};
@@ -102,7 +102,14 @@ async fn only_those_who_may_settle_a_reservation_lower_its_hold() {
     let (cluster, [admin, gateway, acme]) = found().await;
     let beta = hired(&cluster, &admin, "beta-1", tenant("beta")).await;
     let lower = async |client: &Client, id: ReservationId, amount: u64| {
-        let lowered = client.lower_hold(id, "op".parse().unwrap(), tokens(amount).with(Unit::Slots, 0)).await;
+        let lowered = client
+            .lower_hold(&LowerHold {
+                id,
+                operation: "op".parse().unwrap(),
+                amounts: tokens(amount).with(Unit::Slots, 0),
+                on_budgets: Amounts::NONE,
+            })
+            .await;
         lowered.map_err(|error| told(error).0)
     };
     let held = async || acme.quota("acme", None).await.unwrap().lines[0].held;

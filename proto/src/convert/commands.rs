@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::capacity::{ReserveOptions, UpstreamAttempt, Wait};
+use holdfast_ledger::capacity::{ReserveOptions, UpstreamAttempt, Wait, WorstCase};
 use holdfast_ledger::command::{
     Correct, LowerHold, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
@@ -24,7 +24,8 @@ convert! {
     Correct <=> CorrectRequest { id, operation, actual; encode { details: None } }
     Release <=> ReleaseRequest { id }
     Renew <=> RenewRequest { id, extend_ms by nonzero }
-    LowerHold <=> LowerHoldRequest { id, operation, amounts; encode { caller_tenant: None } }
+    LowerHold <=> LowerHoldRequest { id, operation, amounts, on_budgets; encode { caller_tenant: None } }
+    WorstCase <=> WorstCase { prompt, capped, uncapped }
     ReportUnknown <=> ReportUnknownRequest { id, operation }
     Report <=> ReportRequest {
         id, request by decode_reported_request, key as idempotency_key;
@@ -125,8 +126,17 @@ impl TryFrom<&Wire> for Command {
 
 impl From<&ReserveOptions> for v1::ReserveOptions {
     fn from(options: &ReserveOptions) -> Self {
-        let ReserveOptions { wait, upstream, full_rate, other_names, key_only, rate_tokens, next_attempt } =
-            options;
+        let ReserveOptions {
+            wait,
+            upstream,
+            full_rate,
+            other_names,
+            key_only,
+            rate_tokens,
+            next_attempt,
+            worst_case,
+            needs_money,
+        } = options;
         let Wait { left_ms, place } = wait.unwrap_or_default();
         v1::ReserveOptions {
             wait_ms: left_ms,
@@ -137,6 +147,8 @@ impl From<&ReserveOptions> for v1::ReserveOptions {
             key_only: *key_only,
             rate_tokens: *rate_tokens,
             next_attempt: next_attempt.as_deref().map(encode_attempt),
+            worst_case: worst_case.as_deref().map(Into::into),
+            needs_money: *needs_money,
         }
     }
 }
@@ -176,6 +188,8 @@ pub(crate) fn decode_options(
         key_only: wire.key_only,
         rate_tokens: wire.rate_tokens,
         next_attempt: wire.next_attempt.as_ref().map(decode_attempt).transpose()?,
+        worst_case: Decode::from_wire("options.worst_case", &wire.worst_case)?,
+        needs_money: wire.needs_money,
     };
     Ok(options.into_shared())
 }

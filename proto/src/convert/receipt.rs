@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_ledger::answer::{Correction, Estimate, Extras, Hold, LegReceipt, Receipt, Rejection};
+use holdfast_ledger::capacity::BudgetHold;
 use holdfast_ledger::dispute::Excess;
 use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::record::Subject;
@@ -36,7 +37,7 @@ convert! {
         }
     }
     Extras <=> ReceiptExtras {
-        asked, key as idempotency_key, resolved_by, by_gateway, reported, slots_returned, settled_as_held;
+        asked, key as idempotency_key, resolved_by, by_gateway, reported, slots_returned, settled_as_held, budget_hold;
         encode {
             estimated: estimate.is_some(),
             correction: estimate.and_then(|estimate| estimate.correction).to_wire(),
@@ -53,6 +54,7 @@ convert! {
             estimate: decode_estimate(*estimated, correction)?,
         }
     }
+    BudgetHold <=> BudgetHold { amounts, needs_maximum }
     Correction <=> Correction { at_ms, revision, actual, debt }
     LegReceipt <=> Leg { limit, level, unit, amount, generation, epoch_start_ms, epoch_end_ms }
     Rejection <=> Rejection {

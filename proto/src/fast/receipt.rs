@@ -76,6 +76,13 @@ impl Changes {
                 leg.amount = leg.amount.min(lowered.get(leg.unit).unwrap_or(leg.amount));
             }
         }
+        if let Some(before) = receipt.extras.as_ref().and_then(|extras| extras.budget_hold) {
+            let after =
+                extras.as_ref().and_then(|extras| extras.budget_hold).map_or(lowered, |hold| hold.amounts);
+            for leg in &mut Arc::make_mut(&mut receipt.hold).legs {
+                leg.amount = before.find_amount_on(leg).and(after.get(leg.unit)).unwrap_or(leg.amount);
+            }
+        }
         receipt.expires_at_ms = expires_at_ms;
         receipt.operation = operation.or(sent_operation);
         receipt.started_at_ms = started_at_ms;

@@ -155,6 +155,19 @@ pub struct ReceiptExtras {
     pub disputed_global: ::core::option::Option<Amounts>,
     #[prost(message, optional, tag = "11")]
     pub disputed_tenant: ::core::option::Option<Amounts>,
+    /// What its budgets hold in place of `reserved`. It ends with the reservation, or when the usage becomes unknown.
+    #[prost(message, optional, tag = "12")]
+    pub budget_hold: ::core::option::Option<BudgetHold>,
+}
+/// What budgets hold for a request of unknown size. A budget is a total of tokens or money for a period.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BudgetHold {
+    /// For each unit that a finite budget counts.
+    #[prost(message, optional, tag = "1")]
+    pub amounts: ::core::option::Option<Amounts>,
+    /// The gateway must add a maximum that keeps the request within these amounts.
+    #[prost(bool, tag = "2")]
+    pub needs_maximum: bool,
 }
 /// The correction of an estimated settlement.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -607,7 +620,7 @@ pub struct NamedRefusals {
     pub requests: u64,
 }
 /// What a reserve says beside its request. It is no part of the request's digest.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReserveOptions {
     /// How much longer the caller would wait for limits with `wait_max`. The answer still comes at once. If a refusal has `waiting` in
     /// its metadata, ask again after `retry_after_ms`, with a new id and with `place`.
@@ -640,6 +653,26 @@ pub struct ReserveOptions {
     /// to wait, its own id is the place. It has an effect only with `by_gateway`. Since rules version 15.
     #[prost(message, optional, tag = "8")]
     pub next_attempt: ::core::option::Option<UpstreamAttempt>,
+    /// Set if the request's amounts are only an estimate. Its budgets then hold more: see `ReceiptExtras.budget_hold`. It implies
+    /// `full_rate`. Only with `by_gateway`. Since rules version 17.
+    #[prost(message, optional, tag = "9")]
+    pub worst_case: ::core::option::Option<WorstCase>,
+    /// The request costs money. Without `micros`, it is invalid if a finite limit on money applies. Since rules version 17.
+    #[prost(bool, tag = "10")]
+    pub needs_money: bool,
+}
+/// The most that a request of unknown size may use.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorstCase {
+    /// With its longest prompt, and the estimated answer.
+    #[prost(message, optional, tag = "1")]
+    pub prompt: ::core::option::Option<Amounts>,
+    /// With that prompt, and the longest answer if the gateway adds a maximum.
+    #[prost(message, optional, tag = "2")]
+    pub capped: ::core::option::Option<Amounts>,
+    /// With that prompt, and the longest answer if it is sent unchanged.
+    #[prost(message, optional, tag = "3")]
+    pub uncapped: ::core::option::Option<Amounts>,
 }
 /// What an attempt asks of the limits of its upstream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1953,6 +1986,9 @@ pub struct LowerHoldRequest {
     /// As in `BatchCommand`.
     #[prost(string, optional, tag = "4")]
     pub caller_tenant: ::core::option::Option<::prost::alloc::string::String>,
+    /// What `ReceiptExtras.budget_hold` may keep, in the units in which that is more than `amounts`. Since rules version 17.
+    #[prost(message, optional, tag = "5")]
+    pub on_budgets: ::core::option::Option<Amounts>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseRequest {
@@ -18708,6 +18744,9 @@ pub struct LogLowerHold {
     pub operation: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub amounts: ::core::option::Option<Amounts>,
+    /// Since rules version 17.
+    #[prost(message, optional, tag = "4")]
+    pub on_budgets: ::core::option::Option<Amounts>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogReportUnknown {

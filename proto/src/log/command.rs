@@ -60,7 +60,7 @@ convert! {
     Correct <=> LogCorrect { id, operation, actual }
     Release <=> LogRelease { id }
     Renew <=> LogRenew { id, extend_ms }
-    LowerHold <=> LogLowerHold { id, operation, amounts }
+    LowerHold <=> LogLowerHold { id, operation, amounts, on_budgets }
     ReportUnknown <=> LogReportUnknown { id, operation }
     Report <=> LogReport { id, request, key as idempotency_key }
 }

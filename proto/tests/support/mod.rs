@@ -12,6 +12,7 @@ use holdfast_ledger::adjust::{AdjustmentReceipt, AdjustmentRow, Boost, Operated,
 use holdfast_ledger::answer::{
     Answer, Correction, Estimate, Extras, Hold, LegReceipt, Reason, Receipt, Refusal, Rejection, State, Tier,
 };
+use holdfast_ledger::capacity::BudgetHold;
 use holdfast_ledger::command::{
     AdvanceWebhook, Correct, EpochBounds, Freeze, PublishPlan, Release, RemoveCredential, Renew,
     ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, SetCredential, SetTenant, SetWebhook, Settle,
@@ -472,6 +473,9 @@ impl Random {
             by_gateway: self.flip(),
             reported: self.flip(),
             slots_returned: self.flip(),
+            budget_hold: self
+                .flip()
+                .then(|| BudgetHold { amounts: self.amounts(), needs_maximum: self.flip() }),
             settled_as_held: self.flip(),
             disputed: self.maybe(|random| Box::new(random.excess())),
         }

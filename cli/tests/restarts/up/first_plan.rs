@@ -7,7 +7,7 @@ fn sized(model: &str) -> Value {
 }
 
 #[test]
-fn every_model_works_and_a_guessed_price_says_so() {
+fn every_model_of_a_big_maker_works_and_a_guessed_price_says_so() {
     let home = Home::new();
     let (_up, key) = (home.start(home.up_with_batches()), home.key());
     assert!(!home.log().contains("TLS"), "{}", home.log());
@@ -20,7 +20,7 @@ fn every_model_works_and_a_guessed_price_says_so() {
         ("/v1/messages", "claude-opus-4-1", "1.500750", false),
         ("/v1/messages", "claude-opus-4-20250514", "1.500750", false),
         ("/v1/messages", "claude-sonnet-4-0", "0.300150", false),
-        (CHAT, "new-model", "1.500750", true),
+        (CHAT, "grok-9", "1.500750", true),
         // Another spelling of a model that costs more than the guess, and of one that costs less.
         (CHAT, "openai/GPT-5.4-pro:nitro", "3.001800", true),
         (CHAT, "gpt-5.4-pro-2099-01-01", "3.001800", false),
@@ -39,17 +39,42 @@ fn every_model_works_and_a_guessed_price_says_so() {
         assert_eq!(row.contains("price=guessed"), is_guess, "{row}");
     }
     assert!(
-        home.post(CHAT, &key, &chat("new-model", true, json!({})))
+        home.post(CHAT, &key, &chat("grok-9", true, json!({})))
             .header("x-holdfast-price")
             .starts_with("guessed")
     );
-    for model in ["gpt-5.4", "gpt-4o", "new-model"] {
+    for model in ["gpt-5.4", "gpt-4o", "grok-9"] {
         let search = json!({"model": model, "input": "Hello", "tools": [{"type": "web_search"}]});
         assert_eq!(home.post("/v1/responses", &key, &search).status, 200, "{model}");
     }
     let mut search = sized("claude-haiku-4-5");
     search["tools"] = json!([{"type": "web_search_20250305", "name": "web_search"}]);
     assert_eq!(home.post("/v1/messages", &key, &search).status, 200);
+}
+
+#[test]
+fn an_own_model_is_refused_until_it_has_a_price_and_then_pays_that() {
+    let home = Home::new();
+    let (_up, key) = (home.start(home.up("sk")), home.key());
+    for model in ["qwen3-32b", "gpt-oss-120b"] {
+        let refused = home.post(CHAT, &key, &sized(model));
+        assert_eq!(refused.status, 400, "{}", refused.body);
+        assert!(refused.body.contains("holdfast prices set"), "{}", refused.body);
+    }
+    assert_eq!(home.provider.seen.count(), 0);
+
+    let set = |input| home.ask(&["prices", "set", "qwen3-32b", "--input", input, "--output", "0"]);
+    for (typed, advice) in [("0.10", "0.10 USD"), ("0.10 EUR", "USD"), ("cheap", "--input")] {
+        let failed = set(typed);
+        assert!(failed.code == 2 && failed.stderr.contains(advice), "{typed}: {}", failed.stderr);
+    }
+    for (generation, typed, cost) in [(2, "0.10 USD", "0.010000 USD"), (3, " 2 USD", "0.200000 USD")] {
+        assert_eq!(set(typed).document()["generation"], generation);
+        eventually("the gateway has the price", || {
+            let reply = home.post(CHAT, &key, &sized("qwen3-32b"));
+            (reply.status == 200 && reply.header("x-holdfast-cost") == cost).then_some(()).ok_or(reply.body)
+        });
+    }
 }
 
 #[test]
@@ -60,8 +85,8 @@ fn keys_and_departments_get_budgets_with_warnings_where_they_cannot_be_used() {
     let create =
         |budget| home.ask(&["key", "create", "ci", "--tenant", "web", "--budget", budget]).document();
     let key = create("1.50 USD")["secret"].as_str().unwrap().to_owned();
-    assert_eq!(home.post(CHAT, &key, &sized("new-model")).status, 200);
-    let refused = home.post(CHAT, &key, &sized("new-model"));
+    assert_eq!(home.post(CHAT, &key, &sized("grok-9")).status, 200);
+    let refused = home.post(CHAT, &key, &sized("grok-9"));
     assert!(refused.status == 429 && refused.body.contains("key-month"), "{}", refused.body);
 
     home.ask(&["key", "remove", "ci"]).document();

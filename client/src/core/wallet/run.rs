@@ -131,6 +131,7 @@ pub fn used_amounts(held: &Amounts, stated: &Amounts, estimated: bool) -> Result
     if let Some((unit, _)) = stated.iter().find(|(unit, amount)| *amount > 0 && held.get(*unit).is_none()) {
         return Err(RunRefusal::NotHeld(unit));
     }
+    let stated = if estimated { *stated } else { stated.with_proportional_money(held) };
     let mut used = Amounts::NONE;
     for (unit, held) in held.iter() {
         let amount = match unit {

@@ -163,12 +163,6 @@ async fn settle(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer>
             if let Some(used) = used.map_err(from_call_error)? {
                 let request = shard_reservation.request();
                 call.api.traffic.count_envoy_usage(request, used);
-                call.api.admission.check_settled_money(
-                    &request.tenant,
-                    Some(request),
-                    &request.amounts,
-                    &OperationEnd { actual, estimated },
-                );
             }
             Ok(shard_reservation.answer())
         });
@@ -201,14 +195,6 @@ async fn settle_in_ledger(
     call.note_end(id);
     let request = owner.original.as_ref().map(|original| &original.0);
     call.count(&decided, request.and_then(|request| request.model.as_ref()));
-    if let Done::Receipt(receipt) = &decided.done {
-        call.api.admission.check_settled_money(
-            &owner.subject.tenant,
-            request,
-            &receipt.reserved,
-            &OperationEnd { actual, estimated },
-        );
-    }
     Ok(call.answer(&decided))
 }
 

@@ -68,7 +68,8 @@ pub(super) async fn reserve(PathId(id): PathId, call: Call) -> Result<Response, 
         operation: reserve_request.operation.as_ref(),
     };
     let wait = parse_wait(body.wait_ms, body.place)?;
-    let reserve = ReserveOptions { wait, ..ReserveOptions::default() }.into_shared();
+    let needs_money = policy.needs_money(&reserve_request.request);
+    let reserve = ReserveOptions { wait, needs_money, ..ReserveOptions::default() }.into_shared();
     let options = AdmitOptions {
         reserve: reserve.as_ref(),
         owner: Owner::Caller(&caller),

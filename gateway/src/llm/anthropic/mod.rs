@@ -85,6 +85,7 @@ pub(super) static MESSAGES: FormSpec = FormSpec {
     prompt_fields: &["messages", "system", "tools", "output_config", "output_format"],
     has_earlier_answer: |body| has_assistant_message(body, "messages"),
     continues_stored: |body| body.has_outlined_member("thread", "previous_message_id", |id| id != "null"),
+    previous_answer: Some(&["thread", "previous_message_id"]),
     bound_fields: &["max_tokens"],
     needs_bound: true,
     stored_ids: |body| {

@@ -23,7 +23,7 @@ use super::size::Size;
 use crate::limits::BODY_FIELDS_MAX;
 
 pub(crate) use key_paths::KeyPath;
-pub(super) use scan::FILE_IDS;
+pub(super) use scan::{FILE_IDS, is_address_member};
 
 /// A value of this size is not copied when the body is written. Smaller ones cost less to copy than to send apart.
 const PIECE_BYTES_MIN: usize = 4 << 10;
@@ -221,6 +221,11 @@ impl Body {
     /// False if a field certainly has no id of a file, and need not be read again.
     pub(super) fn may_have_file_id(&self, field: &str) -> bool {
         FILE_IDS.contains(&field) || self.outline(field).is_none_or(|outline| outline.has_file_id)
+    }
+
+    /// False if a field certainly has neither the id nor the address of a file.
+    pub(super) fn may_link_file(&self, field: &str) -> bool {
+        self.outline(field).is_none_or(|outline| outline.has_file_id || outline.may_have_address)
     }
 
     /// Sets a field.

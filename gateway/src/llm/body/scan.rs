@@ -13,6 +13,11 @@ use crate::llm::size::{MEDIA_TYPE_FIELD, ObjectSize, Size};
 /// The keys whose values are ids of files.
 pub(crate) const FILE_IDS: [&str; 2] = ["file_id", "file_ids"];
 
+/// Whether a member may have the address of a document, a sound or a video. `parent` is the key of its object.
+pub(crate) fn is_address_member(parent: &str, key: &str) -> bool {
+    matches!((parent, key), ("source" | "video_url" | "audio_url", "url") | (_, "file_url" | "file_data"))
+}
+
 /// Levels of lists and objects in a field. serde_json measures up to 127.
 const DEPTH_MAX: usize = 100;
 
@@ -30,6 +35,8 @@ pub(super) struct Outline {
     pub(super) size: Size,
     /// Whether an object at any depth has one of the keys [`FILE_IDS`].
     pub(super) has_file_id: bool,
+    /// False if it certainly has no address of a document.
+    pub(super) may_have_address: bool,
     /// The members of the value if it is an object, or of the objects in it if it is a list. `None`: not known.
     members: Option<Vec<Member>>,
 }
@@ -79,6 +86,7 @@ struct Scan<'a> {
     members: Option<Vec<Member>>,
     members_left: usize,
     has_file_id: bool,
+    may_have_address: bool,
 }
 
 /// Where a value is in the outlined one.
@@ -91,7 +99,15 @@ struct Level {
 
 impl<'a> Scan<'a> {
     fn new(text: &'a str) -> Self {
-        Scan { text, at: 0, start: 0, members: None, members_left: MEMBERS_MAX, has_file_id: false }
+        Scan {
+            text,
+            at: 0,
+            start: 0,
+            members: None,
+            members_left: MEMBERS_MAX,
+            has_file_id: false,
+            may_have_address: false,
+        }
     }
 
     fn read_with_outline(&mut self) -> Option<(&'a str, Outline)> {
@@ -104,6 +120,7 @@ impl<'a> Scan<'a> {
             Outline {
                 size,
                 has_file_id: std::mem::take(&mut self.has_file_id),
+                may_have_address: std::mem::take(&mut self.may_have_address),
                 members: self.members.take(),
             },
         ))
@@ -117,7 +134,7 @@ impl<'a> Scan<'a> {
                 let (written, length) = self.string()?;
                 Size::from_string(name, length, || decode_string(written, length))
             }
-            b'{' if depth <= DEPTH_MAX => self.object(Level { depth, ..level }),
+            b'{' if depth <= DEPTH_MAX => self.object(name, Level { depth, ..level }),
             b'[' if depth <= DEPTH_MAX => {
                 let mut size = Size::default();
                 let level = Level { depth, is_outer: depth == 1 };
@@ -132,7 +149,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    fn object(&mut self, level: Level) -> Option<Size> {
+    /// Reads an object that is the value of the member `parent`.
+    fn object(&mut self, parent: &str, level: Level) -> Option<Size> {
         let mut size = ObjectSize::default();
         self.at += 1;
         self.items(b'}', |scan| {
@@ -141,6 +159,7 @@ impl<'a> Scan<'a> {
             let name = scan.name()?;
             scan.has_file_id |= FILE_IDS.contains(&name.as_ref());
             let first = scan.peek()?;
+            scan.may_have_address |= is_address_member(parent, &name) && !scan.rest().starts_with(b"\"data:");
             let start = scan.at;
             let inner = scan.value(&name, Level { is_outer: false, ..level })?;
             size.add(&name, inner);

@@ -118,6 +118,7 @@ pub(super) static COMPLETIONS: FormSpec = FormSpec {
     operation: Some("text_completion"),
     prompt_fields: &["prompt", "suffix"],
     bound_fields: &["max_tokens"],
+    has_default_bound: true,
     choices_fields: &["n", "best_of"],
     completed_prompts: Prompts::count,
     hides_usage: true,
@@ -130,6 +131,7 @@ pub(super) static RESPONSES: FormSpec = FormSpec {
     prompt_fields: &["input", "instructions", "tools", "text"],
     has_earlier_answer: has_output_item,
     continues_stored: |body| STORED_PROMPTS.iter().any(|field| body.raw(field).is_some()),
+    previous_answer: Some(&["previous_response_id"]),
     bound_fields: &["max_output_tokens"],
     bound_min: 16,
     ..FormSpec::new(&API, read_answer)

@@ -12,6 +12,7 @@ mod rates;
 mod refresh;
 pub(super) mod reserve;
 mod shorten;
+pub(super) mod worst_case;
 
 use std::sync::Arc;
 

@@ -89,7 +89,11 @@ impl QuotaRequest {
             policy: Arc::clone(policy),
             request: request.clone(),
             route: policy.route_for(request)?.name.clone(),
-            forecast: TokenForecast::new(parsed, services.config.requests.completion_tokens),
+            forecast: TokenForecast::new(
+                parsed,
+                services.config.requests.completion_tokens,
+                parsed.added_maximum,
+            ),
             is_background: parsed.is_background,
         }))
     }

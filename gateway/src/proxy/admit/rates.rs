@@ -40,7 +40,7 @@ impl RateRequest {
         let weights = find_rate_weights(policy, request)?;
         Some(Box::new(RateRequest {
             weights,
-            forecast: TokenForecast::new(parsed, settings.completion_tokens),
+            forecast: TokenForecast::new(parsed, settings.completion_tokens, None),
         }))
     }
 

@@ -11,8 +11,8 @@ use holdfast_client::admission::engine::{
 };
 use holdfast_client::{ReservationId, Turn, Unit};
 use holdfast_proto::ledger::answer::Reason;
-use holdfast_proto::ledger::capacity::ReserveOptions;
-use holdfast_proto::ledger::plan::{Price, Route};
+use holdfast_proto::ledger::capacity::{ReserveOptions, WorstCase};
+use holdfast_proto::ledger::plan::{Limit, Price, Route};
 
 use super::debt::admit_despite_debt;
 use super::likely::TokenHold;
@@ -21,13 +21,14 @@ use super::quota::{QuotaRequest, explain_quota_refusal, limits_on};
 use super::rates::RateRequest;
 use super::{RoutedRequest, shorten};
 use crate::answer::ErrorAnswer;
-use crate::llm::{RequestExtras, estimator_digest, list_container_ids, satisfies_estimator};
+use crate::llm::{LinkedPrompt, RequestExtras, estimator_digest, list_container_ids, satisfies_estimator};
 use crate::proxy::receive::parse::IncomingRequest;
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::idempotency::Key;
 use crate::proxy::stored::batches;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::stored::containers::fetch_container_gigabytes;
+use crate::proxy::stored::sizes::find_stored_tokens;
 use crate::proxy::usage::hold::find_prices;
 use crate::proxy::wait::Pause;
 use crate::upstream::FreeSlot;
@@ -45,6 +46,8 @@ pub(crate) struct GroupRequest {
     pub(crate) is_lowered: bool,
     /// `None` if no rate gets an amount of its own.
     pub(crate) rates: Option<Box<RateRequest>>,
+    /// Set if its size is unknown, and a budget counts it.
+    pub(crate) worst_case: Option<Box<WorstCase>>,
     /// Set if the request may wait for a quota. Each reserve then names its next attempt.
     quota: Option<Box<QuotaRequest>>,
 }
@@ -102,9 +105,13 @@ impl RoutedRequest {
         if RequestExtras::lacks_container_size(&self.incoming.parsed.prices.assumed) {
             Box::pin(self.learn_container_size(first)).await;
         }
+        if let LinkedPrompt::Answer(_) = self.incoming.parsed.linked {
+            Box::pin(self.learn_stored_size(first)).await;
+        }
         self.restore_address();
         let mut parsed = self.copy_for(first);
         let is_lowered = self.lower_to_output_max(&first.group, &mut parsed);
+        let largest_size = self.find_largest_size(&first.group, &parsed);
         let store = &self.store;
         let services = &store.services;
         let IncomingRequest { head, api, request, labels, policy, ids, .. } = &mut self.incoming;
@@ -118,6 +125,9 @@ impl RoutedRequest {
             })?;
         request.amounts = parsed.amounts(price.as_deref());
         request.minimum = parsed.minimum(price.as_deref());
+        let worst_case = largest_size
+            .filter(|_| policy.holds_worst_case(&request))
+            .map(|size| Box::new(size.to_worst_case(&parsed, price.as_deref(), &parsed.prices, None)));
 
         let mut upstreams = None;
         let context = batches::AdmissionContext {
@@ -150,6 +160,7 @@ impl RoutedRequest {
             stored,
             is_lowered,
             rates,
+            worst_case,
             quota,
         })
     }
@@ -163,6 +174,20 @@ impl RoutedRequest {
         {
             parsed.set_container_gigabytes(gigabytes);
         }
+    }
+
+    async fn learn_stored_size(&mut self, candidate: &Candidate) {
+        let IncomingRequest { head, request, parsed, policy, .. } = &mut self.incoming;
+        let LinkedPrompt::Answer(id) = &parsed.linked else { return };
+        if !policy.holds_worst_case(&NamedRequest::new(request.clone(), candidate.group.ledger_names.clone()))
+        {
+            return;
+        }
+        let sizes = &self.store.services.stored_sizes;
+        let tokens =
+            find_stored_tokens(sizes, &candidate.upstream, &request.tenant, (parsed.form, &head.uri), id)
+                .await;
+        parsed.linked = tokens.map_or(LinkedPrompt::Unknown, LinkedPrompt::Tokens);
     }
 
     /// The parsed request with the models of a group. The original stays, since the request may have to reserve again.
@@ -211,15 +236,16 @@ impl RoutedRequest {
     }
 
     /// Reserves the amounts once, so that the request can go to `candidate`. With `at_once`, the ledger starts the reservation
-    /// too. Also returns what the rates hold.
+    /// too. `has_payer`: the reservation for an earlier model is still open. Also returns what the rates hold.
     pub(crate) async fn reserve(
         &mut self,
         group_request: &GroupRequest,
         candidate: &Candidate,
         at_once: bool,
+        has_payer: bool,
     ) -> Result<(Grant, Option<Box<TokenHold>>), RefusalOrWait> {
         let services = &self.store.services;
-        let GroupRequest { request, parsed, stored, rates, quota, .. } = group_request;
+        let GroupRequest { request, parsed, stored, rates, worst_case, quota, .. } = group_request;
         let quota = quota.as_ref().filter(|quota| quota.counts_at(candidate));
         // A permit is kept only if the ledger admits the request, so waiting requests use none up.
         let permit = self.likely_permit.take().or_else(|| match rates {
@@ -246,6 +272,7 @@ impl RoutedRequest {
             // The key has a digest of the content, which no new price or limit changes.
             key_only: key.is_some() && policy.has_keyed_retries(),
             rate_tokens: rate_amount.map(|amount| amount.tokens),
+            worst_case: worst_case.clone(),
             ..ReserveOptions::default()
         }
         .into_shared();
@@ -279,7 +306,9 @@ impl RoutedRequest {
 
         // A refused request may still wait for room, or be admitted despite a debt.
         drop(permit);
-        if let Some(pause) = Pause::from_refusal(&refusal, self.waiter.as_mut()) {
+        // A budget does not refill, so the request could wait for its own hold.
+        let may_block_itself = has_payer && is_by_budget(&refusal, policy);
+        if !may_block_itself && let Some(pause) = Pause::from_refusal(&refusal, self.waiter.as_mut()) {
             return Err(RefusalOrWait::Waiting(pause));
         }
         if matches!(&refusal, Refusal::Limit(failure) if failure.is_by_quota()) {
@@ -322,4 +351,10 @@ fn check_estimator(policy: &Policy, request: &NamedRequest) -> Result<(), ErrorA
             Err(ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "other_estimator", detail))
         }
     }
+}
+
+fn is_by_budget(refusal: &Refusal, policy: &Policy) -> bool {
+    let Refusal::Limit(failure) = refusal else { return false };
+    let limit = failure.facts.rejection.as_ref().and_then(|rejection| policy.plan().limit(&rejection.limit));
+    limit.is_some_and(Limit::is_budget)
 }

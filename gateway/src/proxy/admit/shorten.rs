@@ -7,13 +7,14 @@ use holdfast_client::admission::engine::Refusal;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::answer::{Reason, Rejection};
+use holdfast_proto::ledger::plan::Limit;
 use holdfast_proto::money::short_decimal;
 
 use super::rates::RateAmount;
 use super::reserve::{AdmittedRequest, GroupRequest};
 use crate::answer::{Agent, ErrorAnswer};
 use crate::limits::AGENT_TOKENS_MIN;
-use crate::llm::bound_completion;
+use crate::llm::{LinkedPrompt, bound_completion};
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::Services;
 
@@ -67,9 +68,14 @@ pub(super) fn explain_refusal(
         (Some(rejection), Some(policy), Some(amount)) => rate_help(rejection, policy, amount),
         _ => None,
     };
+    let refusing_limit = failure.facts.rejection.as_ref().and_then(|no| policy.as_ref()?.limit(&no.limit));
+    let is_by_budget = refusing_limit.is_some_and(Limit::is_budget);
     let mut error = ErrorAnswer::from_limit_refusal(failure, request, policy.clone(), rate_amount.is_some());
     if let Some(help) = help_of_rate {
         return error.with_help(&help);
+    }
+    if group_request.worst_case.is_some() && error.refusal_reason() == Some(Reason::Held) && is_by_budget {
+        return error.with_help(&worst_case_help(parsed));
     }
     let Some(remaining) = error.remaining() else { return error };
     let of_money = policy.filter(|_| error.unit() == Some(Unit::Micros));
@@ -80,6 +86,21 @@ pub(super) fn explain_refusal(
         }
     }
     error.with_help(&parsed.size_help(remaining, price))
+}
+
+/// Why a request of unknown size needs more of a budget than it will probably use, as text for the caller.
+fn worst_case_help(parsed: &ParsedRequest) -> String {
+    match (&parsed.linked, parsed.form.bound_fields().last()) {
+        (LinkedPrompt::Nothing | LinkedPrompt::Tokens(_), Some(field)) if !parsed.is_bounded => {
+            format!("the request names no {field}, so it needs room for a long answer; send {field} with the length that you need")
+        }
+        (LinkedPrompt::Tokens(tokens), _) => {
+            format!("the request needs room for the {tokens} tokens of the stored answer that it continues")
+        }
+        _ => "the request links to a document or a conversation, so it needs room for the model's longest prompt; with the content in \
+              the request, it needs less"
+            .to_owned(),
+    }
 }
 
 /// What a rate was asked for, as text for the caller. `None` if no rate has refused. A lower maximum would rarely change that amount.

@@ -110,7 +110,7 @@ impl Admitter {
             }
         }
         let at_once = free.is_some() && routed.may_start_at_once(&own, &candidate);
-        match routed.reserve(&own, &candidate, at_once).await {
+        match routed.reserve(&own, &candidate, at_once, payer.exists()).await {
             Ok((grant, rate_hold)) => {
                 history.was_admitted = true;
                 history.errors.forget_uncounted_refusal();

@@ -194,12 +194,13 @@ async fn send_adapted(
     mut caller: ResponseSender,
 ) -> AttemptResult {
     // Used below to detect an upstream that ignores the limit on the completion.
-    let lone_bound = relay.body.lone_bound();
+    let mut lone_bound = relay.body.lone_bound();
     let mut added = relay.body.added_fields(upstream.ignores_bound());
     // Most requests have no such field.
     let has_added = added != AddedFields::default();
     let mut accepted_fields =
         if has_added { upstream.accepted_fields(relay.model()) } else { AcceptedFields::default() };
+    let known_bound = accepted_fields.bound;
     let mut corrected = None;
     loop {
         let body = relay.body.for_upstream(accepted_fields, added, &upstream.config.aliases);
@@ -214,6 +215,14 @@ async fn send_adapted(
             {
                 caller = waiting;
                 corrected = Some(accepted_fields);
+            }
+            ReplyTail::Whole { caller: waiting, status, .. } if added.give_up_maximum(status) => {
+                caller = waiting;
+                // The next response says nothing about the name of the limit.
+                accepted_fields.bound = known_bound;
+                corrected = corrected.map(|_| accepted_fields);
+                lone_bound = None;
+                relay.reply.forget_granted();
             }
             _ => {
                 if lone_bound.is_some_and(|bound| has_overrun(relay, bound)) {

@@ -3,9 +3,9 @@
 //! If the attempts at a model have cost nothing, its reservation ends before the next one begins. Otherwise it stays
 //! open as the payer, and holds only what it may pay. It becomes free when another model answers, and pays if none does.
 
-use holdfast_client::Unit;
 use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
+use holdfast_client::{Amounts, Unit};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::history::History;
@@ -104,8 +104,9 @@ impl Payer {
     async fn lower_hold(&mut self, services: &Services) -> bool {
         let Some(kept) = self.0.as_mut().filter(|kept| !kept.is_lowered) else { return false };
         let Booking::Open(execution) = &mut kept.booking else { return false };
-        let charge = kept.round.ending.actual.with(Unit::Slots, 0);
-        kept.is_lowered = execution.lower_hold(&services.admission, charge).await;
+        // Naming each unit also ends a larger hold on budgets.
+        let charge = kept.round.tally.held.capped_at(&kept.round.ending.actual).with(Unit::Slots, 0);
+        kept.is_lowered = execution.lower_hold(&services.admission, charge, Amounts::NONE).await;
         kept.is_lowered
     }
 

@@ -9,6 +9,7 @@ use holdfast_proto::ledger::plan::Price;
 
 use super::round::Round;
 use crate::proxy::admit::RoutedRequest;
+use crate::proxy::admit::worst_case::LargestSize;
 use crate::proxy::request::prices::Prices;
 use crate::proxy::usage::trail::Mark;
 use crate::upstream::candidates::Candidate;
@@ -67,32 +68,49 @@ fn list_further_prices(routed: &RoutedRequest, candidate: &Candidate) -> Vec<(St
 }
 
 /// Lowers the hold to the most that the changed body may use, at `first` or at a later candidate of the round. Otherwise
-/// the request would pay for the original body if this gateway is lost.
+/// the request would pay for the original body if this gateway is lost. `largest_size` is set if budgets hold the body's worst case.
 pub(super) async fn lower_hold_to_body(
     routed: &RoutedRequest,
     round: &mut Round,
     execution: &mut Execution,
     first: &Candidate,
+    largest_size: Option<LargestSize>,
 ) {
     let policy = &routed.incoming.policy;
     if !policy.can_lower_holds() {
         return;
     }
-    let below_hold_at = |candidate: &Candidate| {
+    let find_prices = |candidate: &Candidate| {
         let price = policy.price(candidate.model()).or_else(|| round.tally.price.clone());
         let prices = Prices { others: list_further_prices(routed, candidate), ..round.tally.prices.clone() };
+        (price, prices)
+    };
+    let below_hold_at = |candidate: &Candidate| {
+        let (price, prices) = find_prices(candidate);
         round.tally.find_below_hold(&round.parsed, price.as_deref(), &prices)
     };
     let mut most = below_hold_at(first);
     for candidate in routed.candidates.in_group(&round.group) {
         most = raise_to(most, below_hold_at(candidate));
     }
+
+    // The changed body may still be of unknown size.
+    let mut on_budgets = Amounts::NONE;
+    if let Some(size) = largest_size {
+        on_budgets = most;
+        for candidate in routed.candidates.in_group(&round.group).chain([first]) {
+            let (price, prices) = find_prices(candidate);
+            let worst_case =
+                size.to_worst_case(&round.parsed, price.as_deref(), &prices, round.parsed.added_maximum);
+            on_budgets = on_budgets.raised_to(&worst_case.uncapped);
+        }
+    }
     if let Some((rate_hold, tokens)) = round.rate_hold.as_mut().zip(most.get(Unit::Tokens)) {
         rate_hold.lower_to(tokens);
     }
     if !most.is_empty() {
         // If this fails, only a crash makes the request pay more.
-        execution.lower_hold(&routed.services().admission, most).await;
+        execution.lower_hold(&routed.services().admission, most, on_budgets).await;
     }
 }
 

@@ -96,7 +96,12 @@ async fn settle_answer(
         history.complete_trail(&mut round.tally.trail, routed);
         // It may wait at the provider for hours. If the ledger does not take this, the slot returns with the settlement.
         if !stored.is_about_batches() && routed.incoming.policy.can_lower_holds() {
-            Box::pin(execution.lower_hold(&services.admission, Amounts::NONE.with(Unit::Slots, 0))).await;
+            Box::pin(execution.lower_hold(
+                &services.admission,
+                Amounts::NONE.with(Unit::Slots, 0),
+                Amounts::NONE,
+            ))
+            .await;
         }
         match Box::pin(stored.follow(execution, location, &round.tally)).await {
             Ok(()) => Box::pin(stored.add_to_list()).await,

@@ -22,6 +22,7 @@ use crate::limits::RENEW_PAUSE_MIN;
 use crate::proxy::admit::RoutedRequest;
 use crate::proxy::admit::quota::QuotaRequest;
 use crate::proxy::admit::reserve::{AdmittedRequest, GroupRequest};
+use crate::proxy::admit::worst_case::LargestSize;
 use crate::proxy::receive::parse::IncomingRequest;
 use crate::proxy::relay::outgoing::UpstreamBody;
 use crate::proxy::relay::reply::{ReplyContext, ResponseSender};
@@ -47,6 +48,8 @@ struct FinalBody {
     /// The tokens that the completion was shortened to.
     granted: Option<u64>,
     is_degraded: bool,
+    /// Set if budgets hold a worst case, and the body is still of unknown size.
+    largest_size: Option<LargestSize>,
     quota: Option<Box<QuotaRequest>>,
 }
 
@@ -75,7 +78,7 @@ pub(super) async fn start(
             return Start::Cancelled(setback);
         }
     };
-    let FinalBody { body, may_run_twice, has_remote_tools, granted, is_degraded, quota } = body;
+    let FinalBody { body, may_run_twice, has_remote_tools, granted, is_degraded, largest_size, quota } = body;
     let GroupRequest { group, request, parsed, price, mut stored, is_lowered, .. } = admitted.own;
 
     if let Some(stored) = &mut stored {
@@ -103,10 +106,10 @@ pub(super) async fn start(
     if is_degraded || permit.candidate.cheaper.is_some() {
         tally.trail.mark(Mark::Degraded);
     }
-    if let Some(tokens) = granted {
-        // Degrading may have lowered the maximum further.
-        remaining_quota.set_granted(tokens.min(parsed.estimate.completion / parsed.estimate.choices.max(1)));
-    }
+    // Degrading may have lowered the maximum further.
+    let shortened =
+        granted.map(|tokens| tokens.min(parsed.estimate.completion / parsed.estimate.choices.max(1)));
+    remaining_quota.set_granted(shortened.or(parsed.added_maximum));
     let is_shortened = granted.is_some() || is_lowered;
     if is_shortened {
         tally.trail.mark(Mark::Shortened);
@@ -140,7 +143,8 @@ pub(super) async fn start(
         _slots: slots,
     });
     if has_changed {
-        Box::pin(lower_hold_to_body(routed, &mut round, &mut execution, &permit.candidate)).await;
+        Box::pin(lower_hold_to_body(routed, &mut round, &mut execution, &permit.candidate, largest_size))
+            .await;
     }
     if let Some((earlier, id)) = std::mem::replace(&mut history.last_id, execution.id()).zip(execution.id()) {
         tracing::info!(%id, %earlier, "a request goes on under a new id");
@@ -181,6 +185,7 @@ fn make_body(
     admitted: &mut AdmittedRequest,
     route: Option<&Route>,
 ) -> Result<FinalBody, ErrorAnswer> {
+    let added_maximum = routed.find_added_maximum(&admitted.own, admitted.grant.budget_hold());
     let granted = admitted.shorten_to_grant()?;
     let is_degraded = routed.degrade(admitted, route)?;
     if is_degraded {
@@ -189,6 +194,9 @@ fn make_body(
     if granted.is_some() || is_degraded {
         admitted.own.parsed.estimate_changed_body();
     }
+    admitted.own.parsed.add_maximum(added_maximum)?;
+    // If a quota has no room for that maximum, the next reserve must wait until it has.
+    routed.incoming.parsed.added_maximum = admitted.own.parsed.added_maximum;
     let may_run_twice = admitted.own.parsed.may_run_twice(&routed.incoming.head.method);
     let has_remote_tools = admitted.own.parsed.has_remote_tools();
     Ok(FinalBody {
@@ -201,6 +209,10 @@ fn make_body(
                 &admitted.own.parsed,
             )
         }),
+        largest_size: admitted
+            .grant
+            .budget_hold()
+            .and_then(|_| routed.find_largest_size(&admitted.own.group, &admitted.own.parsed)),
         body: UpstreamBody::take(&mut admitted.own.parsed)?,
         may_run_twice,
         has_remote_tools,

@@ -7,6 +7,8 @@
 //!
 //! Some servers silently ignore the newer name, `max_completion_tokens`. After such a server has exceeded a limit, it
 //! gets the limit under both names.
+//!
+//! A limit that only protects a budget may exceed a small context. So after any other refusal, the gateway retries once without it.
 
 use std::collections::BTreeMap;
 
@@ -36,6 +38,8 @@ pub(crate) struct AddedFields {
     second_bound: bool,
     /// The caller's `max_tokens`, which the gateway passes on to a substitute.
     older_bound: bool,
+    /// See [`ParsedRequest::added_maximum`].
+    maximum: bool,
 }
 
 /// The body of a request.
@@ -48,6 +52,8 @@ pub(crate) struct UpstreamBody {
     /// The files, if `body` has the fields of a multipart body.
     upload: Option<Box<Multipart>>,
     added: AddedFields,
+    /// The names of the limit in the body's API.
+    bound_fields: &'static [&'static str],
     /// The limit of the completion, if the body has it only as `max_completion_tokens`. A server that does not know
     /// this name would ignore it.
     lone_bound: Option<u64>,
@@ -78,6 +84,7 @@ impl UpstreamBody {
             bound: parsed.form.bound_fields().contains(&bound)
                 && !parsed.is_bounded
                 && body.raw(bound).is_some(),
+            maximum: parsed.added_maximum.is_some(),
             ..AddedFields::default()
         };
         let has_two_names = parsed.form.bound_fields().contains(&bound);
@@ -90,6 +97,7 @@ impl UpstreamBody {
             bytes: Bytes::new(),
             upload: parsed.upload.take(),
             added,
+            bound_fields: parsed.form.bound_fields(),
             lone_bound,
             has_older_bound,
             unfitted: None,
@@ -168,7 +176,11 @@ impl UpstreamBody {
         if without_options {
             body.remove(STREAM_OPTIONS);
         }
-        if renames_bound && let Ok(Some(most)) = body.read::<u64>(usual.bound.field()) {
+        if self.added.maximum && !added.maximum {
+            for field in self.bound_fields {
+                body.remove(field);
+            }
+        } else if renames_bound && let Ok(Some(most)) = body.read::<u64>(usual.bound.field()) {
             body.remove(usual.bound.field());
             body.set(accepted.bound.field(), &most);
         } else if let Some(most) = second_bound {
@@ -187,12 +199,27 @@ impl UpstreamBody {
     }
 }
 
+/// Some servers answer 422 to fields that they do not know.
+fn may_refuse_field(status: StatusCode) -> bool {
+    matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY)
+}
+
+impl AddedFields {
+    /// Leaves the added maximum out of the next body, if a response with this status may refuse it. Returns whether it did.
+    pub(crate) fn give_up_maximum(&mut self, status: StatusCode) -> bool {
+        let gives_up = self.maximum && may_refuse_field(status);
+        if gives_up {
+            *self = AddedFields { stream_options: self.stream_options, ..AddedFields::default() };
+        }
+        gives_up
+    }
+}
+
 impl AcceptedFields {
     /// Changes what is sent if the upstream has refused a field that the gateway has added, and returns whether it did. Each field
     /// changes once, so a request is repeated three times at most.
     pub(crate) fn correct(&mut self, added: &mut AddedFields, status: StatusCode, error_body: &[u8]) -> bool {
-        // Some servers answer 422 to fields that they do not know.
-        if !matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY) {
+        if !may_refuse_field(status) {
             return false;
         }
         let error_body = &error_body[..error_body.len().min(REFUSAL_BYTES_MAX)];

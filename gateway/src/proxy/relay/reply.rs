@@ -166,6 +166,11 @@ impl ReplyTail {
 }
 
 impl ReplyContext {
+    /// Notes that the request runs without the maximum that the gateway had added.
+    pub(crate) fn forget_granted(&mut self) {
+        self.remaining_quota.set_granted(None);
+    }
+
     pub(crate) fn new(
         remaining_quota: RemainingQuota,
         execution: &Execution,

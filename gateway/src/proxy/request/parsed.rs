@@ -12,7 +12,8 @@ use super::owner::Owner;
 use super::prices::Prices;
 use crate::answer::{ErrorAnswer, refuse_key_as_model};
 use crate::llm::{
-    Body, Estimate, Form, Media, Multipart, OVERRIDING_BOUND, PromptTraits, RequestExtras, bound_of, estimate,
+    Body, BodyError, Estimate, Form, LinkedPrompt, Media, Multipart, OVERRIDING_BOUND, PromptTraits,
+    RequestExtras, bound_completion, bound_of, estimate,
 };
 
 /// What a request asks for.
@@ -35,6 +36,9 @@ pub(crate) struct ParsedRequest {
     pub(crate) is_bounded: bool,
     /// Whether the completion has a limit after the gateway has shortened or degraded the request.
     pub(crate) is_bounded_after_change: bool,
+    /// The maximum of each completion that the gateway adds because a budget is crowded. The estimate does not follow it.
+    pub(crate) added_maximum: Option<u64>,
+    pub(crate) linked: LinkedPrompt,
     /// The fewest tokens per completion that the caller accepts, if it said so.
     pub(crate) least: Option<u64>,
     /// The options and quantities that the request may use. The hold pays for them.
@@ -68,6 +72,8 @@ impl ParsedRequest {
             estimate: Estimate::default(),
             is_bounded: false,
             is_bounded_after_change: false,
+            added_maximum: None,
+            linked: LinkedPrompt::Nothing,
             least: None,
             requested: Metered::default(),
             container_gigabytes: None,
@@ -137,6 +143,8 @@ impl ParsedRequest {
             estimate,
             is_bounded: bound.is_some(),
             is_bounded_after_change: false,
+            added_maximum: None,
+            linked: LinkedPrompt::Nothing,
             least,
         })
     }
@@ -187,6 +195,19 @@ impl ParsedRequest {
         self.requested = RequestExtras::from_body(body, self.container_gigabytes).most;
     }
 
+    /// Limits each completion to `maximum`. If the gateway has given the body another limit already, the lower one stays.
+    pub(crate) fn add_maximum(&mut self, maximum: Option<u64>) -> Result<(), BodyError> {
+        self.added_maximum = None;
+        let Some((maximum, body)) = maximum.zip(self.body.as_mut()) else { return Ok(()) };
+        bound_completion(self.form, body, maximum)?;
+        if self.is_bounded_after_change {
+            self.estimate_changed_body();
+        } else {
+            self.added_maximum = Some(maximum);
+        }
+        Ok(())
+    }
+
     /// Accepts fewer tokens than asked for, but at least `least` per completion. Nothing changes if the request has its own number,
     /// or if `least` is 0.
     pub(crate) fn take_at_least(&mut self, least: u64) {
@@ -204,13 +225,15 @@ impl ParsedRequest {
     /// Whether the provider may call remote tools (MCP). A model only generates output, but these may have any side effect.
     pub(crate) fn has_remote_tools(&self) -> bool {
         let Some(body) = &self.body else { return false };
-        let names_remote = |tools: &str| tools.contains("\"mcp");
+        // Only the type counts. Coding agents give their local tools names that begin with `mcp` too.
+        let is_remote =
+            |kind: &str| serde_json::from_str::<String>(kind).is_ok_and(|kind| kind.starts_with("mcp"));
         // The provider stores which tools such a prompt has.
         let has_stored_prompt = self.form.spec().is_stored && body.raw("prompt").is_some();
         has_stored_prompt
             || body.raw("mcp_servers").is_some()
-            || body.raw("tools").is_some_and(names_remote)
-            || body.find_raw_values(&["input", "*", "tools"]).any(names_remote)
+            || body.find_raw_values(&["tools", "*", "type"]).any(is_remote)
+            || body.find_raw_values(&["input", "*", "tools", "*", "type"]).any(is_remote)
     }
 
     /// False for lists, token counts and other requests that the gateway forwards unread. They can fail while chats work, and
@@ -245,14 +268,14 @@ impl ParsedRequest {
 
     /// The most that the request may cost with a completion of this length.
     fn cost(&self, price: &Price, completion: u64) -> u64 {
-        self.cost_with(price, &self.prices, completion)
+        self.cost_with(price, &self.prices, Estimate { completion, ..self.estimate })
     }
 
-    fn cost_with(&self, price: &Price, prices: &Prices, completion: u64) -> u64 {
+    fn cost_with(&self, price: &Price, prices: &Prices, size: Estimate) -> u64 {
         if let Some(media) = &self.media {
             return media::max_cost(media, price, prices);
         }
-        let used = Metered { tokens: self.estimate.classes(completion), ..self.requested.clone() };
+        let used = Metered { tokens: size.classes(size.completion), ..self.requested.clone() };
         prices.pricing("", price).max_cost(&used)
     }
 
@@ -268,7 +291,9 @@ impl ParsedRequest {
             && self.body.as_ref().is_some_and(is_conversation))
         .then(|| self.prices.remove_thresholds_from(price, likely_prompt));
         move |completion| {
-            let lower_cost = lower.as_ref().map(|(price, prices)| self.cost_with(price, prices, completion));
+            let lower_cost = lower.as_ref().map(|(price, prices)| {
+                self.cost_with(price, prices, Estimate { completion, ..self.estimate })
+            });
             self.cost(price, completion).min(lower_cost.unwrap_or(u64::MAX))
         }
     }
@@ -276,13 +301,18 @@ impl ParsedRequest {
     /// The amounts that the request would reserve for one candidate alone. `price` is that of its model, and `prices` has those of its
     /// further models. Empty if `price` has nothing for the request's medium.
     pub(crate) fn amounts_at(&self, price: Option<&Price>, prices: &Prices) -> Amounts {
+        self.amounts_of_size(self.estimate, price, prices)
+    }
+
+    /// As [`ParsedRequest::amounts_at`], if the request has another size than its estimate.
+    pub(crate) fn amounts_of_size(&self, size: Estimate, price: Option<&Price>, prices: &Prices) -> Amounts {
         let tokens = match &self.media {
             Some(media) if price.is_some_and(|price| !media.is_priced_by(price)) => return Amounts::NONE,
             Some(media) => media.usage_to_hold(price).tokens.total(),
-            None => self.estimate.total(),
+            None => size.total(),
         };
         let mut amounts = Amounts::NONE.with(Unit::Tokens, tokens.max(1));
-        amounts.set(Unit::Micros, price.map(|price| self.cost_with(price, prices, self.estimate.completion)));
+        amounts.set(Unit::Micros, price.map(|price| self.cost_with(price, prices, size)));
         amounts
     }
 
@@ -425,7 +455,9 @@ mod tests {
             parsed.unwrap().may_run_twice(&method)
         };
         assert!(twice(Form::Chat, Method::POST, r#"{"model":"a","tools":[{"type":"function"}]}"#));
+        assert!(twice(Form::Chat, Method::POST, r#"{"model":"a","tools":[{"name":"mcp__shop__find"}]}"#));
         assert!(!twice(Form::Responses, Method::POST, r#"{"model":"a","tools":[{"type":"mcp"}]}"#));
+        assert!(!twice(Form::Responses, Method::POST, r#"{"model":"a","tools":[{"type":"\u006dcp"}]}"#));
         assert!(!twice(
             Form::Responses,
             Method::POST,

@@ -12,7 +12,7 @@ use crate::answer::{ErrorAnswer, format_for_message};
 use crate::llm::{ModelResolver, Pricing};
 
 /// What a caller can do about a price that is missing or guessed.
-const SET_PRICE: &str = "ask an operator to run `holdfast prices update`, or to add the price to the plan";
+const SET_PRICE: &str = "ask an operator to run `holdfast prices update`, or `holdfast prices set` for a model that no public list has";
 
 /// The same for a guess by another spelling, which no price list of the makers has.
 const SET_PRICE_OF_SPELLING: &str = "if this name costs more or less than the model's usual name, ask an operator to add its price to the plan";

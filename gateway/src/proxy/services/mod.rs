@@ -8,6 +8,7 @@ pub(super) mod paid_containers;
 pub(super) mod readers;
 mod refusal_log;
 pub(super) mod replays;
+pub(super) mod stored_sizes;
 
 use std::sync::Arc;
 
@@ -29,6 +30,7 @@ use self::likely_permits::LikelyPermits;
 use self::paid_containers::PaidContainers;
 use self::refusal_log::RefusalLog;
 use self::replays::Replays;
+use self::stored_sizes::StoredSizes;
 use crate::config::{ConfigProblem, GatewayConfig};
 use crate::identity::Credentials;
 use crate::metrics::Metrics;
@@ -64,6 +66,7 @@ pub(crate) struct Services {
     pub(super) final_advice: Arc<FinalAdvice>,
     pub(super) likely_permits: Arc<LikelyPermits>,
     pub(super) paid_containers: Arc<PaidContainers>,
+    pub(super) stored_sizes: Arc<StoredSizes>,
     /// Cancelled when the gateway takes no new requests. Those that wait for a limit are then sent away.
     pub(crate) draining: CancellationToken,
     /// Cancelled when the grace period of a shutdown is over. Running requests are then cut off.
@@ -104,6 +107,7 @@ impl Services {
             final_advice: Arc::default(),
             likely_permits: Arc::default(),
             paid_containers: Arc::default(),
+            stored_sizes: Arc::default(),
             draining: CancellationToken::new(),
             cut: CancellationToken::new(),
             config,

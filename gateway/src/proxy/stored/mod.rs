@@ -6,6 +6,7 @@ pub(super) mod batches;
 pub(super) mod call;
 pub(super) mod containers;
 pub(super) mod ids;
+pub(super) mod sizes;
 
 use std::sync::Arc;
 

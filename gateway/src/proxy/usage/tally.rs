@@ -28,6 +28,7 @@ use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::request::prices::Prices;
 use crate::proxy::services::Services;
 use crate::proxy::services::paid_containers::PaidContainers;
+use crate::proxy::services::stored_sizes::AnswerKey;
 
 /// What is known of a request while it runs.
 #[derive(Clone)]
@@ -68,6 +69,8 @@ pub(crate) struct UsageTally {
     pub(crate) received: u64,
     /// For a batch or a background response: a report of its hold, as text. It says who pays if a restore loses the reservation.
     pub(crate) report: Option<String>,
+    /// An answer that a later request may continue, with its reported tokens.
+    pub(crate) continuable: Option<(AnswerKey, u64)>,
 }
 
 impl UsageTally {
@@ -101,6 +104,7 @@ impl UsageTally {
             trail: Trail::default(),
             received: 0,
             report: None,
+            continuable: None,
         }
     }
 
@@ -212,6 +216,9 @@ impl UsageTally {
 
     /// Notes the usage of an answer, and returns it with its cost. `is_cut`: a part of it is an estimate.
     fn record_usage(&mut self, usage: Usage, names: &AnswerNames, is_cut: bool) -> Amounts {
+        if !is_cut && self.form.spec().previous_answer.is_some() {
+            self.continuable = Some((AnswerKey::new(&self.tenant, &names.id), usage.total));
+        }
         let bill = self.bill(|pricing| pricing.bill(usage.classes, names, is_cut));
         let bill = if is_cut { bill } else { self.as_reported(bill, names) };
         self.book(usage.total.saturating_add(Pricing::tokens_outside_usage(names)), usage.classes, bill)
@@ -310,6 +317,9 @@ impl UsageTally {
         error: Option<Cow<'static, str>>,
     ) -> Details {
         self.add_to_figures(services, end, error);
+        if let Some((key, tokens)) = self.continuable {
+            services.stored_sizes.remember(key, tokens);
+        }
         services.admission.make_details(self.details(end))
     }
 

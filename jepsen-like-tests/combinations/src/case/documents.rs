@@ -7,11 +7,14 @@ use serde_json::{Value, json};
 
 use super::names::{Model, REQUEST_LABEL};
 use super::setup::{
-    COMPLETION_TOKENS, Limit, LimitKind, OnUnavailable, OutputWeight, Price, Setup, Upstream,
+    COMPLETION_TOKENS, DEFAULT_WAIT_MS, Limit, LimitKind, OnUnavailable, OutputWeight, Price, Setup, TOTAL,
+    Upstream,
 };
 
 /// The period of all budgets. It is counted from 1970.
 pub const BUDGET_DAYS: u64 = 366;
+
+pub const FIRST_PLAN: &str = include_str!("../../../../scripts/plans/up.yaml");
 
 impl Setup {
     pub fn list_routes(&self) -> &'static [&'static str] {
@@ -20,6 +23,9 @@ impl Setup {
 
     /// The plan as YAML, with one line for each route, limit and price.
     pub fn write_plan(&self) -> String {
+        if self.is_first_plan {
+            return self.write_first_plan();
+        }
         let mut lines = vec![
             "schema: admissionBudget.v1".to_owned(),
             "currency: USD".to_owned(),
@@ -56,10 +62,30 @@ impl Setup {
         lines.join("\n") + "\n"
     }
 
+    /// The first plan with the team's budget, and with what the oracle needs: its label, its total, and periods that do not end.
+    fn write_first_plan(&self) -> String {
+        let mut plan = FIRST_PLAN
+            .replace("\nlabels:\n", &format!("\nlabels:\n  {REQUEST_LABEL}: {{ from: caller }}\n"))
+            .replace("every: month", &format!("every: {BUDGET_DAYS}d"));
+        for limit in &self.limits {
+            plan = match limit.id.as_str() {
+                TOTAL => {
+                    plan.replace("\nlimits:\n", &format!("\nlimits:\n  {TOTAL}: {}\n", describe_limit(limit)))
+                }
+                "team-month" => plan.replace("limit: 500 USD", &format!("limit: {}", limit.amount)),
+                _ => plan,
+            };
+        }
+        plan
+    }
+
     fn write_price_entry(&self, name: &str, price: Price) -> String {
         let mut entry = json!(price);
         if self.final_model.is_some_and(|model| model.name() == name) {
             entry["final"] = true.into();
+        }
+        if let Some(input_max) = self.input_max {
+            entry["input_max"] = input_max.into();
         }
         if let Some(output_max) = self.find_stated_max(name) {
             entry["output_max"] = output_max.into();
@@ -121,6 +147,24 @@ impl Setup {
             ..GatewayConfig::default()
         };
         config.ledger.deadline_ms = self.ledger_deadline_ms;
+        if self.has_defaults {
+            // Beside the address and the keys, only the ledger's deadline is set. A busy machine would miss the usual one.
+            let holdfast_gateway::Upstream { name, url, dialect, api_key_file, headers_file, .. } =
+                describe(&self.upstreams[0]);
+            let upstream = holdfast_gateway::Upstream {
+                name,
+                url,
+                dialect,
+                api_key_file,
+                headers_file,
+                ..Default::default()
+            };
+            return GatewayConfig {
+                upstreams: vec![upstream],
+                ledger: config.ledger,
+                ..GatewayConfig::default()
+            };
+        }
         config.ledger.breaker_failures = 2;
         config.requests.completion_tokens = COMPLETION_TOKENS;
         config
@@ -144,8 +188,11 @@ fn describe_limit(limit: &Limit) -> Value {
     if let Some(upstream) = &limit.upstream {
         entry["match"]["upstream"] = upstream.as_str().into();
     }
-    if let Some(wait_max_ms) = limit.wait_max_ms {
-        entry["wait_max"] = wait_max_ms.into();
+    match (limit.wait_max_ms, limit.kind) {
+        (Some(DEFAULT_WAIT_MS), LimitKind::Budget) => {}
+        (None, LimitKind::Budget) => entry["wait_max"] = 0.into(),
+        (Some(wait_max_ms), _) => entry["wait_max"] = wait_max_ms.into(),
+        (None, _) => {}
     }
     if let Some(counts) = limit.counts {
         let output = match counts.output {

@@ -31,7 +31,9 @@ pub enum Feature {
     OutputMax,
     Counts,
     UnitName,
+    FirstPlan,
     // The configuration.
+    Defaults,
     Upstreams,
     Weights,
     Aliases,
@@ -45,6 +47,7 @@ pub enum Feature {
     Streams,
     Background,
     NoMaximum,
+    LinkedPrompts,
     LargeMaximum,
     IdempotencyKeys,
     HangUps,
@@ -132,6 +135,8 @@ const THEMES: [&[Feature]; 4] = {
             Streams,
             HangUps,
             OutputMax,
+            NoMaximum,
+            LinkedPrompts,
         ],
         &[
             Shards,
@@ -181,6 +186,24 @@ const AGENT_THEMES: [&[Feature]; 2] = {
         ],
     ]
 };
+/// The theme of seeds whose gateways have default settings, and whose answers and documents have real sizes.
+const DEFAULTS_THEME: &[Feature] = {
+    use Feature::*;
+    &[
+        FirstPlan,
+        MoneyBudgets,
+        TokenBudgets,
+        NoMaximum,
+        LinkedPrompts,
+        HangUps,
+        Streams,
+        Messages,
+        Responses,
+        Job,
+    ]
+};
+/// The share of the other seeds that have default settings.
+const DEFAULTS_SEEDS: f64 = 0.25;
 /// The share of the seeds that have coding agents.
 const AGENT_SEEDS: f64 = 0.2;
 /// The chance of a feature in its seed's theme.
@@ -195,6 +218,11 @@ impl Feature {
             let features = theme.iter().copied().filter(|_| random.random_bool(THEME_DENSITY));
             return features.chain([Feature::Agents]).collect();
         }
+        let mut random = make_source(seed, "has defaults", 0);
+        if random.random_bool(DEFAULTS_SEEDS) {
+            let features = DEFAULTS_THEME.iter().copied().filter(|_| random.random_bool(THEME_DENSITY));
+            return features.chain([Feature::Defaults]).collect();
+        }
         let mut random = make_source(seed, "theme", 0);
         let theme = THEMES.get(random.random_range(0..=THEMES.len())).copied().unwrap_or_default();
         let density: f64 = random.random_range(if theme.is_empty() { 0.4..0.8 } else { 0.05..0.4 });
@@ -205,10 +233,10 @@ impl Feature {
         Feature::value_variants().iter().copied().filter(is_on).collect()
     }
 
-    /// Below 1 for a feature under which the oracle can judge less. Agents have themes of their own.
+    /// Below 1 for a feature under which the oracle can judge less. Agents and defaults have themes of their own.
     fn frequency(self) -> f64 {
         match self {
-            Feature::Agents => 0.0,
+            Feature::Agents | Feature::Defaults | Feature::FirstPlan => 0.0,
             Feature::DryRun => 0.2,
             Feature::CutOff | Feature::Outage | Feature::KilledLeader | Feature::KilledGateway => 0.4,
             Feature::Shards | Feature::OpenRoutes | Feature::NoMaximum => 0.7,

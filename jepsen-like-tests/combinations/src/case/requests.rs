@@ -16,6 +16,8 @@ pub const PROGRAM_WAIT_MS: u64 = 5_000;
 pub const IDLE_TOKENS_PER_CALLER: u64 = 80_000;
 /// The most bytes that a body has beside the text of its prompt.
 const ENVELOPE_BYTES_MAX: u64 = 150;
+/// The most bytes that a link to a document adds.
+const LINK_BYTES_MAX: u64 = 100;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
@@ -32,6 +34,9 @@ pub struct Request {
     /// Whether the body continues a conversation, and so contains an answer of the model.
     #[serde(default)]
     pub has_earlier_answer: bool,
+    /// The part of the prompt that is in a linked document.
+    #[serde(default)]
+    pub linked_tokens: u64,
     /// What the provider counts if no maximum cuts the answer.
     pub usage: Usage,
     /// How long each attempt takes before its first byte.
@@ -55,8 +60,19 @@ impl Request {
         if self.entry.is_program() {
             return self.usage.prompt..=self.usage.prompt;
         }
-        let bytes = self.usage.prompt * BYTES_PER_TOKEN;
-        bytes / 3..=(bytes + ENVELOPE_BYTES_MAX) / 3
+        let bytes = self.own_prompt_tokens() * BYTES_PER_TOKEN;
+        let link_bytes = if self.linked_tokens > 0 { LINK_BYTES_MAX } else { 0 };
+        bytes / 3..=(bytes + ENVELOPE_BYTES_MAX + link_bytes) / 3
+    }
+
+    /// The tokens of the prompt that are in the body.
+    pub fn own_prompt_tokens(&self) -> u64 {
+        self.usage.prompt - self.linked_tokens
+    }
+
+    /// Whether a gateway cannot know the most that it uses.
+    pub fn has_unknown_size(&self) -> bool {
+        self.max_tokens.is_none() || self.linked_tokens > 0
     }
 }
 

@@ -6,8 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::names::{Caller, Model, list_forms};
 
-/// What a gateway holds for a completion without a maximum. It takes no longer completion as likely.
+/// What a gateway estimates for a completion without a maximum. It takes no longer completion as likely.
 pub const COMPLETION_TOKENS: u64 = 100;
+/// The same with default settings.
+const DEFAULT_COMPLETION_TOKENS: u64 = 4_096;
+/// How long a request waits for a budget that states no `wait_max`.
+pub const DEFAULT_WAIT_MS: u64 = 30_000;
 
 /// The id of a budget that counts all tokens, and that no case comes near to filling.
 pub const TOTAL: &str = "total";
@@ -24,6 +28,15 @@ pub struct Setup {
     /// Whether the plan calls tokens credits.
     #[serde(default)]
     pub has_unit_name: bool,
+    /// Whether the gateways and the budgets have default settings.
+    #[serde(default)]
+    pub has_defaults: bool,
+    /// Whether the plan is that of `holdfast up`. The other fields then describe it.
+    #[serde(default)]
+    pub is_first_plan: bool,
+    /// The `input_max` of all prices, or the largest one.
+    #[serde(default)]
+    pub input_max: Option<u64>,
     /// The entries of the plain names.
     pub prices: BTreeMap<Model, Price>,
     /// The entries of other spellings.
@@ -219,6 +232,11 @@ pub struct Candidate {
 }
 
 impl Setup {
+    /// What a gateway estimates for a completion without a maximum.
+    pub fn completion_tokens(&self) -> u64 {
+        if self.has_defaults { DEFAULT_COMPLETION_TOKENS } else { COMPLETION_TOKENS }
+    }
+
     pub fn list_candidates(&self, name: &str) -> Vec<Candidate> {
         let mut candidates = Vec::new();
         for upstream in &self.upstreams {

@@ -149,7 +149,8 @@ pub fn check_sent_requests(evidence: &Evidence<'_>, verdict: &mut Verdict) {
                 verdict.report_call("above_models_maximum", trace, detail);
             }
             let Some(route_max) = evidence.first_setup().routes.large_tokens_max else { continue };
-            let tokens = attempt.usage.prompt + attempt.max_tokens.unwrap_or_default();
+            let tokens =
+                attempt.usage.prompt - trace.request.linked_tokens + attempt.max_tokens.unwrap_or_default();
             if attempt.is_of(Model::Large) && tokens > route_max {
                 let exception = evidence.may_be_dry_run(trace).then_some(exceptions::DRY_RUN);
                 verdict.report_unless(

@@ -6,10 +6,12 @@ use super::evidence::Evidence;
 use super::trace::Trace;
 use crate::case::acts::Act;
 use crate::case::requests::{Entry, PROGRAM_MICROS_PER_TOKEN, Usage};
-use crate::case::setup::{COMPLETION_TOKENS, Limit, LimitKind, OnUnavailable, Price, Setup, TOTAL, Unit};
+use crate::case::setup::{Limit, LimitKind, OnUnavailable, Price, Setup, TOTAL, Unit};
 
 /// A budget degrades requests from this level on.
 pub const DEGRADE_PERCENT: u64 = 80;
+/// The longest prompt and the longest answer of a model whose price states none. No price of a case states a longer answer.
+const ASSUMED_TOKENS_MAX: u64 = 128_000;
 
 pub fn compute_micros(price: Price, usage: Usage) -> u64 {
     let input = (usage.prompt - usage.cached) * price.input + usage.cached * price.cached;
@@ -66,8 +68,45 @@ impl Evidence<'_> {
     /// The most that one reservation of the call holds of a limit that does not weigh it.
     pub fn bound_hold(&self, trace: &Trace<'_>, unit: Unit) -> u64 {
         let prompt = *trace.request.bound_prompt_estimate().end();
-        let usage =
-            Usage { prompt, cached: 0, completion: trace.request.max_tokens.unwrap_or(COMPLETION_TOKENS) };
+        let completion = trace.request.max_tokens.unwrap_or(self.first_setup().completion_tokens());
+        self.measure_at_dearest(trace, unit, Usage { prompt, cached: 0, completion })
+    }
+
+    /// The most that one reservation of the call needs of a budget. A long answer takes at most half of it.
+    fn bound_budget_hold(&self, limit: &Limit, trace: &Trace<'_>) -> u64 {
+        let request = trace.request;
+        let estimate = self.bound_hold(trace, limit.unit);
+        if !request.has_unknown_size() {
+            return estimate;
+        }
+        let (prompt, most) = if request.linked_tokens > 0 {
+            (self.first_setup().input_max.unwrap_or(ASSUMED_TOKENS_MAX), *self.bound_amount(limit).end())
+        } else {
+            (*request.bound_prompt_estimate().end(), self.bound_amount(limit).end() / 2)
+        };
+        let usage = Usage { prompt, cached: 0, completion: request.max_tokens.unwrap_or(ASSUMED_TOKENS_MAX) };
+        self.measure_at_dearest(trace, limit.unit, usage).min(most).max(estimate)
+    }
+
+    /// Whether the call may have got a maximum because it was not alone on a budget, of which more than half was taken.
+    pub fn may_be_on_crowded_budget(&self, trace: &Trace<'_>) -> bool {
+        let is_crowded = |limit: &Limit| {
+            let is_beside = |rival: &&Trace<'_>| {
+                rival.call.trace_id != trace.call.trace_id
+                    && self.find_release_ms(limit, rival) >= trace.call.sent_ms
+            };
+            let has_company =
+                trace.count_reservations() > 1 || self.list_rivals(limit, trace).iter().any(is_beside);
+            has_company && 2 * self.bound_level(limit, trace) > *self.bound_amount(limit).start()
+        };
+        trace.request.max_tokens.is_none()
+            && self
+                .list_limits(trace)
+                .into_iter()
+                .any(|limit| limit.kind == LimitKind::Budget && is_crowded(limit))
+    }
+
+    fn measure_at_dearest(&self, trace: &Trace<'_>, unit: Unit, usage: Usage) -> u64 {
         let names = self.list_candidates(trace).into_iter().map(|(_, candidate)| candidate.sent_name);
         names.map(|name| *self.measure(trace, unit, &name, usage).end()).max().unwrap_or_default()
     }
@@ -170,6 +209,9 @@ impl Evidence<'_> {
         // After a failure, an open call may also ask for a reservation that it does not get.
         let is_asking = is_open && (admitted == 0 || trace.find_delivered().is_none());
         let holds = admitted + u64::from(is_asking);
+        if limit.kind == LimitKind::Budget {
+            return bill.max(holds * self.bound_budget_hold(limit, trace));
+        }
         let bound_plain = || bill.max(holds * self.bound_hold(trace, limit.unit));
         if !self.is_weighed(limit, trace) {
             return bound_plain();

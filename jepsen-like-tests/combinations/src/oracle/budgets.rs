@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::Verdict;
 use super::evidence::{Evidence, find_call};
-use super::exceptions::Exception;
+use super::exceptions::{self, Exception};
 use super::trace::{Role, Trace};
 use crate::case::names::{Caller, Model, is_alias};
 use crate::case::setup::{Candidate, Limit, LimitKind, Scope};
@@ -118,7 +118,8 @@ pub fn check_sums(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// The answers to requests with a maximum fit into each budget, also if their callers have left, with what was refunded.
+/// The answers fit into each budget, also if their callers have left, with what was refunded. Beyond it, there may be one request of
+/// unknown size for each budget that is nearly spent.
 pub fn check_answered_usage(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for limit in evidence.list_budgets() {
         let refunds = evidence.history.rest.rows.iter().filter(|row| row.kind == "reversal");
@@ -133,8 +134,14 @@ pub fn check_answered_usage(evidence: &Evidence<'_>, verdict: &mut Verdict) {
         {
             let sharing =
                 evidence.traces.iter().filter(|trace| limit.scope.joins(caller, &trace.request.caller));
-            let answers: Vec<(u64, Option<Exception>)> =
-                sharing.filter_map(|trace| measure_answer(evidence, limit, balance_name, trace)).collect();
+            let measure = |trace| Some((trace, measure_answer(evidence, limit, balance_name, trace)?));
+            let (traces, answers): (Vec<&Trace<'_>>, Vec<(u64, Option<Exception>)>) =
+                sharing.filter_map(measure).unzip();
+            let allowed = allowed
+                + bound_overshoot(
+                    evidence,
+                    traces.into_iter().zip(answers.iter().map(|(amount, _)| *amount)),
+                );
             if answers.iter().map(|(amount, _)| amount).sum::<u64>() <= allowed {
                 continue;
             }
@@ -153,6 +160,22 @@ pub fn check_answered_usage(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     }
 }
 
+/// The sum of the largest answers of unknown size, one for each balance that may have been too small for them.
+fn bound_overshoot<'a>(evidence: &Evidence<'_>, answers: impl Iterator<Item = (&'a Trace<'a>, u64)>) -> u64 {
+    let mut amounts = Vec::new();
+    let mut small_balances = BTreeSet::new();
+    for (trace, amount) in answers.filter(|(trace, _)| trace.request.has_unknown_size()) {
+        amounts.push(amount);
+        for budget in evidence.list_budgets().filter(|budget| evidence.may_cover(budget, trace)) {
+            if 2 * evidence.bound_level(budget, trace) >= *evidence.bound_amount(budget).start() {
+                small_balances.extend(trace.rows.iter().map(|row| find_subject(budget, row)));
+            }
+        }
+    }
+    amounts.sort_unstable();
+    amounts.iter().rev().take(small_balances.len()).sum()
+}
+
 /// What a call's answer has used of a budget, and why the budget need not count it. `balance_name` narrows a budget with `+model`.
 fn measure_answer(
     evidence: &Evidence<'_>,
@@ -162,9 +185,21 @@ fn measure_answer(
 ) -> Option<(u64, Option<Exception>)> {
     let attempt = trace.find_delivered().or_else(|| trace.find_abandoned(evidence.first_setup()))?;
     let is_of_model = balance_name.is_none_or(|name| evidence.find_balance_name(&attempt.model) == name);
-    if trace.request.max_tokens.is_none() || !is_of_model || !evidence.is_meant_for(limit, trace, attempt) {
+    if !is_of_model || !evidence.is_meant_for(limit, trace, attempt) {
         return None;
     }
     let amount = evidence.measure(trace, limit.unit, &attempt.model, attempt.usage);
-    Some((*amount.start(), evidence.find_exemption(limit, trace, attempt)))
+    let route_max = evidence
+        .first_setup()
+        .routes
+        .large_tokens_max
+        .filter(|_| evidence.may_name(trace, Model::Large.name()));
+    let unheld = if trace.request.has_unknown_size() && trace.ran_without_ledger() {
+        Some(exceptions::SHARD_HOLDS_ESTIMATE)
+    } else if route_max.is_some_and(|most| attempt.usage.total() > most) {
+        Some(exceptions::BEYOND_RESERVATION_MAX)
+    } else {
+        trace.repeats_without_maximum.contains(&attempt.id).then_some(exceptions::MAXIMUM_REJECTED)
+    };
+    Some((*amount.start(), evidence.find_exemption(limit, trace, attempt).or(unheld)))
 }

@@ -196,8 +196,21 @@ impl<'a> Evidence<'a> {
 
 fn make_trace<'a>(history: &'a History, timeline: &Timeline<'a>, call: &'a Call) -> Trace<'a> {
     let request = &history.case.requests[call.request];
-    let attempts: Vec<&Attempt> =
-        history.attempts.iter().filter(|attempt| attempt.trace_id == call.trace_id).collect();
+    let mut attempts: Vec<&Attempt> = Vec::new();
+    let mut repeats_without_maximum = Vec::new();
+    for attempt in history.attempts.iter().filter(|attempt| attempt.trace_id == call.trace_id) {
+        // If a provider rejects a maximum that the gateway has added, the repeat without it belongs to the same attempt.
+        let is_repeated = |earlier: &mut &Attempt| {
+            earlier.is_rejected()
+                && earlier.max_tokens.is_some()
+                && attempt.max_tokens.is_none()
+                && (&earlier.upstream, &earlier.model) == (&attempt.upstream, &attempt.model)
+        };
+        if attempts.pop_if(is_repeated).is_some() {
+            repeats_without_maximum.push(attempt.id);
+        }
+        attempts.push(attempt);
+    }
     let is_own = |row: &&Row| {
         row.kind != "reversal" && find_call(history, row).is_some_and(|owner| owner.trace_id == call.trace_id)
     };
@@ -218,6 +231,7 @@ fn make_trace<'a>(history: &'a History, timeline: &Timeline<'a>, call: &'a Call)
         call,
         request,
         attempts,
+        repeats_without_maximum,
         rows,
         span: call.sent_ms..=end_ms,
         is_disturbed: !faults.is_empty(),

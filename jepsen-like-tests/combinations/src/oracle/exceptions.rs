@@ -140,7 +140,28 @@ pub const NAME_UNFROZEN: Exception = Exception {
     words: "To let them work again in one tenant, lift the name's freezes there",
 };
 
-pub const ALL: [Exception; 22] = [
+pub const SHARD_HOLDS_ESTIMATE: Exception = Exception {
+    name: "shard_holds_estimate",
+    page: "concepts/guarantees.md",
+    words: "which hold only the estimate",
+};
+
+pub const BEYOND_RESERVATION_MAX: Exception = Exception {
+    name: "beyond_reservation_max",
+    page: "concepts/guarantees.md",
+    words: "a request above the route's `reservation_max`",
+};
+
+pub const MAXIMUM_REJECTED: Exception = Exception {
+    name: "maximum_rejected",
+    page: "concepts/guarantees.md",
+    words: "refuses the one that the gateway has added",
+};
+
+pub const ALL: [Exception; 25] = [
+    SHARD_HOLDS_ESTIMATE,
+    BEYOND_RESERVATION_MAX,
+    MAXIMUM_REJECTED,
     KILLED_GATEWAY,
     UNREAD_FAILURE,
     REJECTED_REQUEST,

@@ -5,7 +5,7 @@ use super::evidence::Evidence;
 use super::exceptions::{self, Exception};
 use super::trace::Trace;
 use crate::case::requests::{Entry, Usage};
-use crate::case::setup::{COMPLETION_TOKENS, Unit};
+use crate::case::setup::Unit;
 use crate::history::{Attempt, Reply};
 
 const UNITS: [Unit; 2] = [Unit::Tokens, Unit::Micros];
@@ -179,15 +179,18 @@ fn bound_stream_cost(evidence: &Evidence<'_>, trace: &Trace<'_>, unit: Unit) -> 
     let usage = Usage {
         prompt: trace.request.usage.prompt,
         cached: 0,
-        completion: sent + minutes * COMPLETION_TOKENS,
+        completion: sent + minutes * evidence.first_setup().completion_tokens(),
     };
     let names = evidence.list_candidates(trace).into_iter().map(|(_, candidate)| candidate.sent_name);
     2 * names.map(|name| *evidence.measure(trace, unit, &name, usage).end()).max().unwrap_or_default()
 }
 
 fn bound_cost(evidence: &Evidence<'_>, trace: &Trace<'_>, attempt: &Attempt, unit: Unit) -> u64 {
-    // Without a maximum, the gateway books its hold, or an estimate of the text. The mock's tokens have up to 6 bytes.
-    let completion = attempt.max_tokens.unwrap_or(COMPLETION_TOKENS.max(2 * attempt.usage.completion));
+    // Without a maximum, the gateway books its estimate, or an estimate of the text. The mock's tokens have up to 6 bytes.
+    // A maximum that protects a budget does not change that.
+    let usual = evidence.first_setup().completion_tokens();
+    let maximum = attempt.max_tokens.filter(|sent| trace.request.max_tokens.is_some() || *sent < usual);
+    let completion = maximum.unwrap_or(usual.max(2 * attempt.usage.completion));
     let usage = Usage { prompt: *trace.request.bound_prompt_estimate().end(), cached: 0, completion };
     *evidence.measure(trace, unit, &attempt.model, usage).end()
 }

@@ -154,6 +154,12 @@ const PLANTS: &[(&str, Plant)] = &[
         site.name_last_limit(FRESH)?;
         site.act_first(Act::AddAlias)
     }),
+    // Requests without a maximum may exceed it by one of them, and not by all.
+    ("budget_kept/exceeded", |site| {
+        site.history.case.setup.limits.retain(|limit| limit.kind != LimitKind::Budget);
+        site.history.case.requests.iter_mut().for_each(|request| request.max_tokens = None);
+        site.add_limit(LimitKind::Budget, Unit::Tokens, 100)
+    }),
     // A date with its own price stays under the quota of its plain name.
     ("capacity_kept/quota", |site| {
         site.add_limit(LimitKind::Cap, Unit::Slots, 1)?;

@@ -64,12 +64,16 @@ impl Evidence<'_> {
         let request = trace.request;
         let counts = limit.counts.unwrap_or_default();
         let prompt = *request.bound_prompt_estimate().end();
+        // A quota counts an added maximum too. That is at most the burst, as far as it matters here.
+        let added =
+            (limit.upstream.is_some() && self.may_be_on_crowded_budget(trace)).then_some(limit.amount);
+        let max_tokens = request.max_tokens.or(added);
         let hold = if request.entry == Entry::Background || self.may_be_in_crowd(trace) {
-            let completion = request.max_tokens.unwrap_or(COMPLETION_TOKENS);
-            counts.weigh(Usage { prompt, cached: 0, completion }, request.max_tokens)
+            let completion = max_tokens.unwrap_or(COMPLETION_TOKENS);
+            counts.weigh(Usage { prompt, cached: 0, completion }, max_tokens)
         } else {
             let rounding = if request.has_earlier_answer { CACHED_ROUNDING_TOKENS } else { 0 };
-            counts.weigh_likely(prompt, request.has_earlier_answer, request.max_tokens) + rounding
+            counts.weigh_likely(prompt, request.has_earlier_answer, max_tokens) + rounding
         };
         hold.min(limit.amount)
     }
@@ -108,8 +112,8 @@ impl Evidence<'_> {
     /// What a delivered answer has taken from a bucket of tokens, by the provider's own book.
     pub fn measure_charge(&self, limit: &Limit, trace: &Trace<'_>, answer: &Attempt) -> Charge {
         let request = trace.request;
-        // Without a maximum, plain tokens can exceed their hold by any amount.
-        let plain = if request.max_tokens.is_some() { answer.usage.total() } else { 0 };
+        // Plain tokens of unknown size can exceed their hold by any amount.
+        let plain = if request.has_unknown_size() { 0 } else { answer.usage.total() };
         if !self.is_weighed(limit, trace) {
             return Charge::fixed(plain);
         }
@@ -118,8 +122,11 @@ impl Evidence<'_> {
         // A maximum need not count beyond the burst, nor if only the gateway has set it.
         let sent_max = answer.max_tokens.map(|max_tokens| max_tokens.min(limit.amount));
         let used = counts.weigh(answer.usage, request.max_tokens.and(sent_max));
+        let shortened = sent_max.filter(|sent| *sent < COMPLETION_TOKENS);
         let prompt = *request.bound_prompt_estimate().start();
-        let hold = counts.weigh_likely(prompt, request.has_earlier_answer, sent_max).min(limit.amount);
+        let hold = counts
+            .weigh_likely(prompt, request.has_earlier_answer, request.max_tokens.and(sent_max).or(shortened))
+            .min(limit.amount);
         let running = used.min(hold);
         if trace.is_disturbed || !self.is_surely_weighed(limit, trace) {
             Charge::fixed(running.min(plain))

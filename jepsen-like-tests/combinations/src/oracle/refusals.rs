@@ -1,5 +1,5 @@
 //! A limit refuses, degrades or shortens a request only if it may have been full. Otherwise, only a shard or the `output_max`
-//! of a substituted model shortens it. A rate that weighs a request never shortens it, and is never too small for it.
+//! of a substituted model shortens it. A crowded budget may add a maximum, but no short one. A rate that weighs a request never shortens it, and is never too small for it.
 
 use super::Verdict;
 use super::evidence::Evidence;
@@ -83,6 +83,9 @@ fn check_changes(
     else {
         return;
     };
+    if sent_max >= evidence.first_setup().completion_tokens() && evidence.may_be_on_crowded_budget(trace) {
+        return;
+    }
     let is_degraded =
         may_degrade && routes.degrade.as_ref().is_some_and(|degrade| degrade.max_tokens == Some(sent_max));
     let may_shorten = |limit: &Limit| {

@@ -15,6 +15,8 @@ pub struct Trace<'a> {
     pub call: &'a Call,
     pub request: &'a Request,
     pub attempts: Vec<&'a Attempt>,
+    /// The ids of those that came after the provider had rejected an added maximum.
+    pub repeats_without_maximum: Vec<usize>,
     /// Without refunds.
     pub rows: Vec<&'a Row>,
     /// From the sending until no gateway holds anything for the call.

@@ -177,15 +177,23 @@ impl World {
 /// Returns the path and the body. No two requests have the same prompt.
 fn write_body(number: usize, request: &Request) -> (&'static str, Value) {
     let mut prompt = number.to_string();
-    let bytes = (request.usage.prompt * BYTES_PER_TOKEN) as usize;
+    let bytes = (request.own_prompt_tokens() * BYTES_PER_TOKEN) as usize;
     prompt.push_str(&".".repeat(bytes.saturating_sub(prompt.len())));
-    let question = json!({"role": "user", "content": prompt});
+    let mut question = json!({"role": "user", "content": prompt});
+    if request.linked_tokens > 0 {
+        let document = json!({"type": "input_file", "file_url": "https://files.internal/a.pdf"});
+        question["content"] = json!([{"type": "input_text", "text": prompt}, document]);
+    }
     let messages = if request.has_earlier_answer {
         json!([{"role": "user", "content": "Hi"}, {"role": "assistant", "content": "Hi"}, question])
     } else {
         json!([question])
     };
-    let input = if request.has_earlier_answer { messages.clone() } else { json!(prompt) };
+    let input = if request.has_earlier_answer || request.linked_tokens > 0 {
+        messages.clone()
+    } else {
+        json!(prompt)
+    };
     let (path, mut body, bound) = match request.entry {
         Entry::Messages => ("/v1/messages", json!({"messages": messages}), "max_tokens"),
         Entry::Responses => ("/v1/responses", json!({"input": input}), "max_output_tokens"),

@@ -18,6 +18,8 @@ use crate::history::{Attempt, OWN_PROVIDER};
 /// An answer's id has this number plus the id of its attempt, as 16 hexadecimal digits.
 const ANSWER_ID_BASE: usize = 0xa77e_0000;
 const TOKENS_PER_SECOND: u64 = 500;
+/// The rest of a longer answer is reasoning, which takes no time.
+const TEXT_TOKENS_MAX: u64 = 250;
 /// After this many events, a stream of any API has sent some content, and not yet all of it.
 const EVENTS_BEFORE_FAILURE: u64 = 8;
 
@@ -152,6 +154,7 @@ impl Director for Provider {
             "stand_in_prompt_tokens": attempt.usage.prompt,
             "stand_in_cached_tokens": attempt.usage.cached,
             "stand_in_stop_after": attempt.usage.completion,
+            "stand_in_reasoning_tokens": attempt.usage.completion.saturating_sub(TEXT_TOKENS_MAX),
         });
         match attempt.behaviour {
             Behaviour::Answer => {}

@@ -30,7 +30,9 @@ impl Tally {
         if has_unreserved_unit(&life.amounts, &settle.actual) {
             return self.expect_invalid("settle", id, answer);
         }
-        let actual = amounts_to_book(&life.amounts, &settle.actual, settle.estimated);
+        let stated = amounts_to_book(&life.amounts, &settle.actual, settle.estimated);
+        let money = find_unstated_money(&life.amounts, settle);
+        let actual = money.map_or(stated, |micros| stated.with(Unit::Micros, micros));
 
         // The ledger has already settled the unknown usage with the reserved amounts. A late settlement counts as a
         // correction.
@@ -39,7 +41,8 @@ impl Tally {
         }
         if is_settled(state) {
             // An identical repeat gets the first receipt. Any other settlement gets a conflict.
-            let is_identical = life.actual == actual && (life.estimate != Estimate::No) == settle.estimated;
+            let is_identical = [actual, stated].contains(&life.actual)
+                && (life.estimate != Estimate::No) == settle.estimated;
             let ended_revision = life.ended_revision;
             match (is_identical, receipt(answer)) {
                 (true, Some(receipt)) if receipt.ended_revision == ended_revision => {}
@@ -229,6 +232,16 @@ impl Tally {
 /// Whether `reported` has a unit that is not held.
 fn has_unreserved_unit(held: &Amounts, reported: &Amounts) -> bool {
     reported.iter().any(|(unit, amount)| amount > 0 && held.get(unit).is_none())
+}
+
+/// The money of an exact settlement that states tokens but no money: as large a part of the held money as of the held tokens.
+fn find_unstated_money(held: &Amounts, settle: &Settle) -> Option<u64> {
+    if settle.estimated || settle.actual.get(Unit::Micros).is_some() {
+        return None;
+    }
+    let held_tokens = u128::from(held.get(Unit::Tokens).filter(|tokens| *tokens > 0)?);
+    let product = u128::from(held.get(Unit::Micros)?) * u128::from(settle.actual.get(Unit::Tokens)?);
+    Some(u64::try_from(product.div_ceil(held_tokens)).unwrap_or(u64::MAX))
 }
 
 /// The amounts that a settlement books.

@@ -113,7 +113,12 @@ impl World<'_> {
             commands.push(Command::Start(Start { id, operation: operation.clone() }));
             if is_measured {
                 let amounts = Amounts::NONE.with(Unit::Tokens, 0).with(Unit::Slots, 0);
-                commands.push(Command::LowerHold(LowerHold { id, operation: operation.clone(), amounts }));
+                commands.push(Command::LowerHold(LowerHold {
+                    id,
+                    operation: operation.clone(),
+                    amounts,
+                    on_budgets: Amounts::NONE,
+                }));
             }
             commands.push(Command::Settle(Settle {
                 id,

@@ -133,7 +133,7 @@ impl Book {
                 self.entry.work.expired.increase(1);
             }
             State::Started => {
-                self.make_unknown(row_index, row);
+                self.make_unknown(row_index, row)?;
                 self.entry.work.unknown.increase(1);
             }
             _ => {}
@@ -149,8 +149,13 @@ impl Book {
         Ok(())
     }
 
-    /// STARTED → USAGE_UNKNOWN; the units stay held.
-    pub(crate) fn make_unknown(&mut self, row_index: u32, mut row: BookReservation) {
+    /// STARTED → USAGE_UNKNOWN; the reserved amounts stay held. A worst case is too rare to block a budget for so long.
+    pub(crate) fn make_unknown(
+        &mut self,
+        row_index: u32,
+        mut row: BookReservation,
+    ) -> Result<(), MissingEpochBounds> {
+        self.end_budget_hold(row_index, &mut row)?;
         let now_ms = self.header.clock_ms;
         self.cancel_reservation_timer(row_index, &row);
         self.derived.sums.remove_reservation(&row);
@@ -162,13 +167,19 @@ impl Book {
         row.unknown_at_ms = now_ms.min(row.expires_at_ms);
         self.index_unknown(&row);
         self.reservations.put(row_index, &row);
+        Ok(())
     }
 
     /// Makes the usage unknown if the deadline has passed and its timer has not run yet.
-    pub(crate) fn make_unknown_if_overdue(&mut self, row_index: u32, row: BookReservation) {
+    pub(crate) fn make_unknown_if_overdue(
+        &mut self,
+        row_index: u32,
+        row: BookReservation,
+    ) -> Result<(), MissingEpochBounds> {
         if row.state == State::Started && row.state_at(self.header.clock_ms) == State::UsageUnknown {
-            self.make_unknown(row_index, row);
+            self.make_unknown(row_index, row)?;
         }
+        Ok(())
     }
 
     /// Stores the end of a reservation and returns the result of its command. Its legs must be ended already.
@@ -183,6 +194,11 @@ impl Book {
     ) -> CommandOutcome {
         let at_ms = self.header.clock_ms;
         let revision = self.header.revision;
+        // An ended reservation is kept for long, and without this it can be packed.
+        if row.budget_hold().is_some() {
+            row.extras_mut().budget_hold = None;
+            self.reservations.replace_open(row_index, row);
+        }
         let mut forget_at_ms = self.forget_at_ms(row.id.time_ms());
         // An estimated settlement is kept longer, so that it can be corrected. Beyond a maximum number, estimates are
         // kept only as long as other settlements, so they never fill the book.

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use crate::answer::{Refusal, State, Tier};
 use crate::apply::request_checks::{check_form, check_gateway_options, no_plan_refusal};
 use crate::book::plans::generations::resolve_amount_source;
-use crate::book::{Book, IdRow, LineageRequest, Path, amounts_at_full_rate, cut_rate_tokens, judge};
+use crate::book::{
+    Book, BudgetTerms, IdRow, LineageRequest, Path, amounts_at_full_rate, cut_rate_tokens, judge,
+};
 use crate::capacity::ReserveOptions;
 use crate::command::{Command, Request, Reserve, Sender};
 use crate::labels::{ExplainedLimit, Explanation, LineageId, SentLabels};
@@ -148,8 +150,17 @@ impl Book {
             return check_form(request, &plan.routes[path.route]).map(|_| None);
         }
         self.check_before_balances(plan, &path, request)?;
+        self.check_stated_money(&path, request, sent.options, now_ms)?;
         let mut projected = self.project_path(plan, &path, request, sent.options, now_ms)?;
-        if sent.options.full_rate {
+        if let Some(worst_case) = &sent.options.worst_case {
+            let without_rates = projected.iter().filter(|balance| !balance.is_rate_leg);
+            let route = &plan.routes[path.route];
+            let terms =
+                BudgetTerms::new(request, worst_case, route, without_rates.map(ProjectedLineage::to_request));
+            for balance in projected.iter_mut().filter(|balance| !balance.is_rate_leg) {
+                balance.amount = terms.amount_to_fit(&balance.to_request());
+            }
+        } else if sent.options.full_rate {
             let reducing = projected.iter().filter(|balance| !balance.is_rate_leg);
             let amounts = amounts_at_full_rate(request, reducing.map(|balance| &balance.lineage));
             for balance in projected.iter_mut().filter(|balance| !balance.is_rate_leg) {

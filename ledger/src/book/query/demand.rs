@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::decision::{ProjectedLineage, SentReserve};
 use crate::answer::{Reason, Receipt, Refusal, Rejection};
-use crate::book::reservations::judge::{build_refusal, find_refusal_reason, max_single_amount};
+use crate::book::reservations::judge::{build_refusal, find_refusal_reason};
 use crate::book::reservations::rates::compute_rate_usage;
 use crate::book::{Book, Path};
 use crate::capacity::{BalanceDemand, Demand};
@@ -17,20 +17,12 @@ use crate::labels::{LineageId, SentLabels};
 use crate::record::{LimitKind, Lineage};
 
 impl ProjectedLineage {
-    /// What open reservations hold. Emergency shards do not count, because they return their amounts only after a
-    /// refusal.
-    fn held(&self) -> u128 {
-        self.lineage.current.columns.reserved.plus(self.held_before)
-    }
-
     /// The most that a request can get by waiting.
     fn max_after_waiting(&self) -> u128 {
         match self.lineage.bucket() {
             Some(bucket) if bucket.amount > 0 => bucket.burst.into(),
             _ if self.lineage.kind == LimitKind::Total && self.lineage.debt > 0 => 0,
-            _ => {
-                self.lineage.current.columns.available.plus(self.held()).min(max_single_amount(&self.lineage))
-            }
+            _ => self.to_request().unspent(),
         }
     }
 }
@@ -49,7 +41,6 @@ impl Book {
     ///
     /// `None` if no line matters: the book knows the reserve, refuses it for good, or has no such limit for it.
     pub fn demand(&self, command: &Command, at_ms: u64) -> Option<Demand> {
-        self.generations.plan().filter(|active| !active.extension.limits.is_empty())?;
         let sent = SentReserve::from_command(command).filter(|sent| !self.knows_reserve(sent.reserve))?;
         let now_ms = at_ms.max(self.header.clock_ms);
         let has_place = sent.options.wait.is_some_and(|wait| wait.place.is_some());
@@ -102,7 +93,8 @@ impl Book {
         let mut balances = Vec::new();
         for projection in projected.iter().filter(|projection| !projection.lineage.is_unlimited()) {
             let is_short = find_refusal_reason(&projection.to_request()).is_some();
-            let wait_max_ms = active.extension.wait_max_ms(&projection.lineage.key.limit);
+            let wait_max_ms =
+                active.extension.wait_max_ms(&active.published.plan, &projection.lineage.key.limit);
             let describe = || self.describe_balance(sent, &path, projection, wait_max_ms, now_ms);
             let can_fit = projection.max_after_waiting() >= projection.amount.unwrap_or(0).max(1).into();
             // A full limit without `wait_max` refuses a waiting request only at its turn. It may have room by then.
@@ -146,7 +138,7 @@ impl Book {
             is_quota: sent.options.upstream.is_some(),
             cost: wanted.unwrap_or(0).min(attainable),
             available: signed(lineage.current.columns.available).minus(signed(lineage.debt)),
-            held: projection.held(),
+            held: projection.to_request().held(),
             refill: lineage.bucket().map(|bucket| (bucket.amount, bucket.per_ms)),
             is_short: refusal.is_some(),
             refusal: refusal.unwrap_or_else(|| self.refuse_as_held(lineage)),

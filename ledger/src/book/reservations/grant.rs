@@ -1,11 +1,21 @@
 //! Decides how much of a request its lineages grant. `judge.rs` has the rules for one amount on one lineage.
 
 use crate::answer::{Refusal, Tier};
-use crate::book::{Book, LineageRequest, NewLineages, Path, amounts_at_full_rate, cut_rate_tokens, judge};
-use crate::capacity::ReserveOptions;
+use crate::book::{
+    Book, BudgetTerms, LineageRequest, NewLineages, Path, amounts_at_full_rate, cut_rate_tokens, judge,
+};
+use crate::capacity::{BudgetHold, ReserveOptions, WorstCase};
 use crate::command::Request;
 use crate::record::Lineage;
 use crate::unit::Amounts;
+
+/// What the limits give a request.
+pub(crate) struct Granted {
+    pub(crate) amounts: Amounts,
+    pub(crate) tier: Tier,
+    /// `None`: budgets hold `amounts` too.
+    pub(crate) budget_hold: Option<BudgetHold>,
+}
 
 impl Book {
     /// What the path's rates hold, if they have an amount of their own.
@@ -48,9 +58,10 @@ impl Book {
         request: &Request,
         options: &ReserveOptions,
         unopened: &NewLineages,
-    ) -> Result<(Amounts, Tier), Refusal> {
+    ) -> Result<Granted, Refusal> {
         if request.minimum.is_empty() {
-            return Ok((*requested, self.judge_path(path, requested, rate_tokens, unopened)?));
+            let tier = self.judge_path(path, requested, rate_tokens, unopened)?;
+            return Ok(Granted { amounts: *requested, tier, budget_hold: None });
         }
         // A rate that holds `rate_tokens` holds the same whatever is granted, so it never reduces the grant.
         let reducing = self
@@ -61,7 +72,11 @@ impl Book {
             let requests = self.list_lineage_requests(path, &granted, rate_tokens, unopened);
             let with_minimum =
                 requests.map(|one| LineageRequest { minimum: request.minimum.get(one.lineage.unit), ..one });
-            Ok((granted, self.judge_requests(path, with_minimum)?))
+            Ok(Granted {
+                amounts: granted,
+                tier: self.judge_requests(path, with_minimum)?,
+                budget_hold: None,
+            })
         };
         // With this option, a momentary shortage of a rate limit does not reduce the grant.
         if options.full_rate {
@@ -70,6 +85,36 @@ impl Book {
         self.judge_path(path, &request.amounts_least(), rate_tokens, unopened)?;
         let granted = most_that_fits(requested, &request.minimum, reducing);
         judge_grant(granted)
+    }
+
+    /// As [`Book::grant`], for a request of unknown size.
+    pub(crate) fn grant_worst_case(
+        &self,
+        path: &Path,
+        worst_case: &WorstCase,
+        rate_tokens: Option<u64>,
+        request: &Request,
+        unopened: &NewLineages,
+    ) -> Result<Granted, Refusal> {
+        let (route, _) = self.find_route_terms(path, request)?;
+        let requested = request.amounts_asked();
+        let balances = self.list_lineage_requests(path, &requested, rate_tokens, unopened);
+        let is_rate_leg =
+            self.list_lineages(path, unopened).map(|(leg, _)| leg.is_rate && rate_tokens.is_some());
+        let balances = balances.zip(is_rate_leg);
+        let without_rates =
+            balances.clone().filter(|(_, is_rate_leg)| !is_rate_leg).map(|(balance, _)| balance);
+        let terms = BudgetTerms::new(request, worst_case, route, without_rates);
+
+        // A worst case is rare, so the tier follows the estimate.
+        let least = request.amounts_least();
+        let requests = balances.map(|(balance, is_rate_leg)| LineageRequest {
+            amount: if is_rate_leg { balance.amount } else { terms.amount_to_fit(&balance) },
+            minimum: least.get(balance.lineage.unit),
+            ..balance
+        });
+        let tier = self.judge_requests(path, requests)?;
+        Ok(Granted { amounts: terms.granted, tier, budget_hold: terms.to_hold() })
     }
 
     pub(crate) fn judge_path(

@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use crate::answer::Refusal;
 use crate::book::{Book, Ceiling, CountChange, Legs, MissingEpochBounds, Path, PathLeg};
+use crate::capacity::BudgetHold;
 use crate::exact::Exact;
 use crate::ids::TenantId;
 use crate::limits::LEGS_MAX;
@@ -118,6 +119,7 @@ impl Book {
         path: &mut Path,
         amounts: &Amounts,
         rate_tokens: Option<u64>,
+        budget_hold: Option<&BudgetHold>,
         unopened: NewLineages,
     ) -> Legs {
         self.open_legs(path, unopened);
@@ -129,6 +131,9 @@ impl Book {
             };
             self.cancel_drop(row_index);
             let (row, tag) = self.lineages.get_mut_with_tag(row_index);
+            let on_budget =
+                budget_hold.filter(|_| row.is_budget()).and_then(|hold| hold.amounts.get(leg.unit));
+            let amount = on_budget.unwrap_or(amount);
             row.hold(amount);
             legs.push(Leg { lineage: row_index, account: row.current.number, amount });
             self.derived.tally.held_by_legs[leg.unit as usize].increase(u128::from(amount));

@@ -1,12 +1,14 @@
 //! The table of reservations. It has the open ones, and ended ones that are remembered to answer retries. Each is
 //! stored in a compact form (`packed.rs`). The submodules decide on new reservations and keep the indexes.
 
+pub(super) mod budgets;
 mod freezes;
-mod grant;
+pub(super) mod grant;
 pub(super) mod holds;
 pub(crate) mod judge;
 pub(super) mod keys;
 pub(super) mod legs;
+mod money;
 pub(super) mod new_row;
 mod operation_text;
 pub(super) mod packed;

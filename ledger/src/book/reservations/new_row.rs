@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use crate::answer::{Extras, Hold, State, Tier};
 use crate::book::{Book, BookReservation, CountChange, IdRow, Legs, Path, PathLeg, can_share};
+use crate::capacity::BudgetHold;
 use crate::command::Reserve;
 use crate::exact::Exact;
 use crate::record::{Lane, Leg};
@@ -19,6 +20,7 @@ pub(crate) struct Admission {
     pub(crate) amounts: Amounts,
     /// What the legs on rates hold; `None`: they hold `tokens`, or there are none.
     pub(crate) rate_tokens: Option<u64>,
+    pub(crate) budget_hold: Option<BudgetHold>,
     pub(crate) tier: Tier,
     pub(crate) legs: Legs,
     pub(crate) shadow: Option<Arc<ShadowDecision>>,
@@ -44,8 +46,17 @@ impl Book {
         reserve: &Reserve,
         admission: Admission,
     ) -> BookReservation {
-        let Admission { requested, amounts, rate_tokens, tier, legs, shadow, hold_times, by_gateway } =
-            admission;
+        let Admission {
+            requested,
+            amounts,
+            rate_tokens,
+            budget_hold,
+            tier,
+            legs,
+            shadow,
+            hold_times,
+            by_gateway,
+        } = admission;
         let hold = self.share_hold(path, &legs, rate_tokens.is_some());
         let now_ms = self.header.clock_ms;
         BookReservation {
@@ -66,7 +77,7 @@ impl Book {
             unknown_at_ms: 0,
             shadow,
             ended: None,
-            extras: build_extras(reserve, &requested, &amounts, by_gateway),
+            extras: build_extras(reserve, &requested, &amounts, budget_hold, by_gateway),
         }
     }
 
@@ -115,11 +126,12 @@ impl Book {
     }
 }
 
-/// The extras of a receipt: the gateway's mark, the idempotency key, and the requested amounts of units of which less was granted.
+/// The extras of a receipt: the gateway's mark with the hold on budgets, the idempotency key, and the requested amounts of units of which less was granted.
 fn build_extras(
     reserve: &Reserve,
     requested: &Amounts,
     granted: &Amounts,
+    budget_hold: Option<BudgetHold>,
     by_gateway: bool,
 ) -> Option<Arc<Extras>> {
     if !by_gateway && requested == granted && reserve.key.is_none() {
@@ -129,5 +141,11 @@ fn build_extras(
     for unit in Unit::ALL.into_iter().filter(|unit| requested.get(*unit) == granted.get(*unit)) {
         cut.set(unit, None);
     }
-    Some(Arc::new(Extras { asked: cut, key: reserve.key.clone(), by_gateway, ..Extras::default() }))
+    Some(Arc::new(Extras {
+        asked: cut,
+        key: reserve.key.clone(),
+        by_gateway,
+        budget_hold,
+        ..Extras::default()
+    }))
 }

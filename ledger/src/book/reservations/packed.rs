@@ -100,8 +100,9 @@ fn can_be_packed(extras: &Extras) -> bool {
         slots_returned,
         settled_as_held,
         disputed,
+        budget_hold,
     } = extras;
-    let is_usual = !slots_returned && !settled_as_held && disputed.is_none();
+    let is_usual = !slots_returned && !settled_as_held && disputed.is_none() && budget_hold.is_none();
     is_usual
         && asked.is_empty()
         && resolved_by.is_none()

@@ -14,6 +14,7 @@ use crate::book::Book;
 use crate::book::store::bytes::{RowBytes, pack_pair};
 use crate::book::store::hashing::write_labels;
 use crate::book::store::table::Row;
+use crate::capacity::BudgetHold;
 use crate::dispute::Excess;
 use crate::exact::Exact;
 use crate::ids::{ActorName, IdempotencyKey, OperationId, ReservationId, UserId};
@@ -110,6 +111,11 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
         self.extras.as_ref().is_some_and(|extras| extras.slots_returned)
     }
 
+    #[inline]
+    pub(crate) fn budget_hold(&self) -> Option<&BudgetHold> {
+        self.extras.as_ref()?.budget_hold.as_ref()
+    }
+
     /// As [`BookReservation::legs`], without a list.
     pub(crate) fn each_leg(&self) -> impl ExactSizeIterator<Item = Leg> {
         let legs = self.hold.legs.iter().zip(&self.hold.indexed_legs);
@@ -118,11 +124,15 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
 
     /// The amount that the reservation holds on an account. This is the whole reserved amount of the unit. In the shadow lane it
     /// is less if a limit would have granted less. In that lane, only reservations that were granted equal amounts
-    /// share a hold, and `reserved` may have been lowered since. A rate leg has its own amount in both lanes.
+    /// share a hold, and `reserved` may have been lowered since. A rate leg has its own amount in both lanes, and a
+    /// budget may have one in the enforced lane.
     #[inline]
     fn amount_on(&self, leg: &LegReceipt, indexed: &Leg) -> u64 {
         if self.hold.is_rate_leg(indexed) {
             return self.rate_tokens;
+        }
+        if let Some(amount) = self.budget_hold().and_then(|hold| hold.find_amount_on(leg)) {
+            return amount;
         }
         let reserved = self.reserved.get(leg.unit).unwrap_or(leg.amount);
         match self.shadow {
@@ -375,6 +385,9 @@ const RATE_LINEAGE: u8 = 31;
 /// must differ from its first byte.
 const MARKS: u8 = 17;
 
+/// The tag before a hold on budgets, which comes before the flags.
+const BUDGET_HOLD: u8 = 18;
+
 /// Writes the part of the extras that never changes, as the last of the fixed fields. Writes nothing if that part is empty, so
 /// that adding other extras later leaves this hash unchanged.
 fn write_fixed_extras(extras: &Extras, out: &mut RowBytes) {
@@ -399,7 +412,12 @@ fn write_extras(extras: &Extras, out: &mut RowBytes) {
         slots_returned,
         settled_as_held,
         disputed,
+        budget_hold,
     } = extras;
+    if let Some(BudgetHold { amounts, needs_maximum }) = budget_hold {
+        out.put_raw(&[BUDGET_HOLD, u8::from(*needs_maximum)]);
+        write_amounts(amounts, out);
+    }
     let marks = [*by_gateway, *reported, *slots_returned, *settled_as_held, disputed.is_some()];
     // Nothing is written without a mark, as under earlier rules versions.
     if marks.contains(&true) {

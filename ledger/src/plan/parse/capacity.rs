@@ -7,7 +7,7 @@ use super::reader::{Fields, PlanNode, Problems};
 use super::scalars::{read_duration_ms, read_integer};
 use crate::limits::{TOKEN_WEIGHT_MAX, WAIT_MS_MAX};
 use crate::plan::{CLASSES, Limit, LimitExtension, Scope, Shape, TokenWeights};
-use crate::rules::{PROVIDER_QUOTAS, RATE_TOKENS, WAITING};
+use crate::rules::{PROVIDER_QUOTAS, RATE_TOKENS, WAITING, ZERO_WAITS};
 use crate::unit::Unit;
 
 pub(super) fn read_extension(
@@ -18,7 +18,10 @@ pub(super) fn read_extension(
     shape: Option<&Shape>,
 ) -> LimitExtension {
     let wait_max = fields.get_since(problems, "wait_max", WAITING);
-    let wait_max_ms = wait_max.and_then(|node| read_duration_ms(node, problems, 1, WAIT_MS_MAX));
+    let wait_max_ms = wait_max.and_then(|node| read_duration_ms(node, problems, 0, WAIT_MS_MAX));
+    if wait_max_ms == Some(0) {
+        fields.get_since(problems, "wait_max", ZERO_WAITS);
+    }
     let counts_since = if upstreams.is_empty() { RATE_TOKENS } else { PROVIDER_QUOTAS };
     let counts = fields.get_since(problems, "counts", counts_since).map(|node| {
         let is_quota_or_rate = !upstreams.is_empty() || shape.is_none_or(Shape::is_fast_bucket);

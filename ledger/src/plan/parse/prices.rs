@@ -15,7 +15,9 @@ use crate::plan::price::{INPUT_MAX, scale_price};
 use crate::plan::{
     self, Conditions, PlanExtension, Price, PriceBook, PriceExtension, Rate, TOKENS_PER_PRICE, UnknownPrice,
 };
-use crate::rules::{FINAL_PRICES, PRICE_CLASSES, PRICE_INPUT_MAX, PRICE_OUTPUT_MAX, PRICE_QUANTITIES};
+use crate::rules::{
+    FINAL_PRICES, MAKERS_GUESSES, PRICE_CLASSES, PRICE_INPUT_MAX, PRICE_OUTPUT_MAX, PRICE_QUANTITIES,
+};
 use crate::unit::Unit;
 
 /// The keys of a price: the classes of tokens, then the others.
@@ -62,8 +64,15 @@ pub(super) fn read_prices(
     let unknown = match fields.get("unknown") {
         None => UnknownPrice::Refuse,
         Some(node) if node.is_map() => {
-            let fields = node.fields(problems, &KEYS[..KEYS_UNKNOWN]);
-            UnknownPrice::Ceiling(Arc::new(read_price(&fields, problems, currency)))
+            let keys = [&KEYS[..KEYS_UNKNOWN], &["only"]].concat();
+            let fields = node.fields(problems, &keys);
+            let price = Arc::new(read_price(&fields, problems, currency));
+            match fields.get_since(problems, "only", MAKERS_GUESSES) {
+                Some(only) => {
+                    read_word(only, problems, &["makers"]).map(|_| UnknownPrice::OfMakers(price))?
+                }
+                None => UnknownPrice::Ceiling(price),
+            }
         }
         Some(node) => read_word(node, problems, &["refuse"]).map(|_| UnknownPrice::Refuse)?,
     };

@@ -363,6 +363,7 @@ impl Script {
                 Command::Correct(Correct { id: id.ulid(), operation: operation(number), actual: *actual })
             }
             Act::Lower { id, operation: number, amounts } => Command::LowerHold(LowerHold {
+                on_budgets: Amounts::NONE,
                 id: id.ulid(),
                 operation: operation(number),
                 amounts: *amounts,

@@ -1,7 +1,7 @@
 //! The built-in plan with which `holdfast up` and `holdfast plan init` begin.
 
 use holdfast_client::{CallError, Client, v1};
-use holdfast_ledger::rules::{PRICE_OUTPUT_MAX, WAITING};
+use holdfast_ledger::rules::{MAKERS_GUESSES, PRICE_OUTPUT_MAX, WAITING};
 
 const PLAN: &str = include_str!("../../../../plans/up.yaml");
 
@@ -17,7 +17,7 @@ pub async fn publish(
     // command, so it cannot be asked in advance.
     if published.is_err()
         && let Ok(active) = client.rules_in_force().await
-        && active < PRICE_OUTPUT_MAX
+        && active < MAKERS_GUESSES
     {
         return client
             .publish_plan(&finish(&downgrade_plan(active)), expected_generation, false, actor)
@@ -28,11 +28,16 @@ pub async fn publish(
 
 /// The first plan without the keys that an earlier rules version does not know.
 fn downgrade_plan(rules_version: u32) -> String {
-    let mut parts = PLAN.split(", output_max: ");
-    let mut text = parts.next().unwrap_or_default().to_owned();
-    text.extend(parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit())));
+    let mut text = PLAN.replace("    only: makers\n", "");
+    if rules_version < PRICE_OUTPUT_MAX {
+        let mut parts = text.split(", output_max: ");
+        let first = parts.next().unwrap_or_default();
+        text = parts.fold(first.to_owned(), |text, part| {
+            text + part.trim_start_matches(|c: char| c.is_ascii_digit())
+        });
+    }
     if rules_version < WAITING {
-        text = text.replace("    wait_max: 30s\n", "").replace(", wait_max: 30s", "");
+        text = text.replace("    wait_max: 30s\n", "");
     }
     text
 }
@@ -46,8 +51,10 @@ mod tests {
     fn the_first_plan_has_the_same_prices_under_earlier_rules() {
         let plan = holdfast_ledger::Plan::parse(PLAN).unwrap();
         let earlier = holdfast_ledger::Plan::parse(&downgrade_plan(WAITING)).unwrap();
-        assert!(plan == earlier);
-        assert_eq!(plan.needs.0.unwrap().rules_version, PRICE_OUTPUT_MAX);
+        assert!(plan.prices.unwrap().models == earlier.prices.unwrap().models);
+        assert_eq!(plan.needs.0.unwrap().rules_version, MAKERS_GUESSES);
+        let before = holdfast_ledger::Plan::parse(&downgrade_plan(MAKERS_GUESSES - 1)).unwrap();
+        assert_eq!(before.needs.0.unwrap().rules_version, PRICE_OUTPUT_MAX);
         assert!(earlier.needs.0.unwrap().rules_version < PRICE_OUTPUT_MAX);
     }
 

@@ -1,7 +1,8 @@
-//! `holdfast prices`: imports the prices of models from public price lists.
+//! `holdfast prices`: imports the prices of models from public price lists, or sets one.
 
 mod cost;
 mod dated;
+mod set;
 mod update;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +42,10 @@ pub enum Command {
     /// Without --provider, it takes the models of OpenAI, Anthropic and Gemini. Their prices in the plan are replaced. What the
     /// list lacks stays.
     Update(update::Update),
+    /// Give one model a price in the active plan, for example a model on your own server
+    ///
+    /// Prices are for a million tokens. If the model has an entry already, what you do not name stays.
+    Set(set::Set),
     /// Say what a gateway would book for responses of a provider
     ///
     /// Each line of standard input is a JSON object with `model` and `answer`, and optionally `request` and `form` (chat, responses,
@@ -85,6 +90,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let args = match command {
         Command::Import(args) => args,
         Command::Update(args) => return update::run(settings, args).await,
+        Command::Set(args) => return set::run(settings, args).await,
         Command::Cost(args) => return cost::run(settings, &args),
     };
     let target = args.into.as_deref().map(Target::read).transpose()?;

@@ -142,10 +142,14 @@ impl Execution {
     }
 
     /// Lowers the hold to `most`, in the units that this has. If the gateway is lost, the request pays no more than that.
+    /// Budgets that hold a worst case may keep up to `on_budgets`.
+    ///
     /// Returns false if the hold may be unchanged. Call it only if `Policy::can_lower_holds`.
-    pub async fn lower_hold(&mut self, admission: &Admission, most: Amounts) -> bool {
+    pub async fn lower_hold(&mut self, admission: &Admission, most: Amounts, on_budgets: Amounts) -> bool {
         match self {
-            Execution::ByLedger(running) => return admission.operations.lower_hold(running, most).await,
+            Execution::ByLedger(running) => {
+                return admission.operations.lower_hold(running, most, on_budgets).await;
+            }
             Execution::ByShard(run) => run.lower_unknown_usage(most).await,
             Execution::Uncounted(Some(run)) => run.lower_estimate(most),
             Execution::Uncounted(None) => {}

@@ -7,7 +7,7 @@ mod ask;
 mod at_once;
 mod decide;
 mod execution;
-pub(crate) mod money;
+mod money;
 mod options;
 mod outcome;
 mod used_keys;

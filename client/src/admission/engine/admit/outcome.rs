@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_ceiling::Full;
+use holdfast_proto::ledger::capacity::BudgetHold;
 use holdfast_proto::v1::QuotaLine;
 use tokio::time::timeout;
 
@@ -154,6 +155,14 @@ impl Grant {
         match &self.backing {
             Backing::AtOnce(at_once) => Some(at_once.answer.reserved),
             other => other.receipt().map(|receipt| receipt.reserved),
+        }
+    }
+
+    /// What its budgets hold, if that is not what is reserved.
+    pub fn budget_hold(&self) -> Option<BudgetHold> {
+        match &self.backing {
+            Backing::AtOnce(at_once) => at_once.answer.budget_hold,
+            other => other.receipt()?.extras.as_ref()?.budget_hold,
         }
     }
 

@@ -21,6 +21,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::command::LowerHold;
 use holdfast_proto::ledger::command::Renew;
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::v1::QuotaLine;
@@ -237,10 +238,15 @@ impl Operations {
     }
 
     /// Lowers the hold of a running operation. Returns whether the ledger has confirmed that.
-    pub(crate) async fn lower_hold(&self, running: &RunningOperation, most: Amounts) -> bool {
+    pub(crate) async fn lower_hold(
+        &self,
+        running: &RunningOperation,
+        amounts: Amounts,
+        on_budgets: Amounts,
+    ) -> bool {
         let id = running.id();
         let Ok(operation) = running.name().parse() else { return false };
-        let lowered = self.starts.lower_hold(id, operation, most).await;
+        let lowered = self.starts.lower_hold(&LowerHold { id, operation, amounts, on_budgets }).await;
         lowered.inspect_err(|error| tracing::debug!(%id, %error, "a hold could not be lowered")).is_ok()
     }
 

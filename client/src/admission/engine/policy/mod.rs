@@ -26,8 +26,9 @@ use holdfast_proto::ledger::plan::{
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::rules::{
-    CEILING_REFUSALS, FINAL_PRICES, KEYED_RETRIES, LOWERED_HOLDS, NEXT_ATTEMPTS, PROVIDER_QUOTAS,
-    RATE_TOKENS, RECORD_NEED, REGISTRY, UPSTREAM_ALERTS, WAIT_CAUSES, WAIT_TIMES,
+    BUDGET_HOLDS, CEILING_REFUSALS, FINAL_PRICES, KEYED_RETRIES, LOWERED_HOLDS, NEXT_ATTEMPTS,
+    PROVIDER_QUOTAS, RATE_TOKENS, RECORD_NEED, REGISTRY, STATED_MONEY, UPSTREAM_ALERTS, WAIT_CAUSES,
+    WAIT_TIMES,
 };
 use holdfast_proto::ledger::shard::ShardSubject;
 use holdfast_proto::ledger::{SentLabels, Unit};
@@ -41,7 +42,7 @@ pub use self::degrading::list_dependent_fields;
 pub(crate) use self::follow::follow;
 pub use self::follow::{CredentialCache, parse_plan};
 pub(crate) use self::freezes::Freezes;
-pub use self::model_settings::ModelSettings;
+pub use self::model_settings::{Biller, ModelSettings};
 pub use self::models::AllowedModels;
 use self::models::KnownModel;
 pub use self::names::{ModelNames, NamedRequest};
@@ -154,7 +155,22 @@ impl Policy {
 
     /// Whether a limit with `wait_max` may count a request.
     pub fn may_wait(&self, request: &NamedRequest) -> bool {
-        self.limits_for(request).any(|limit| self.extension.wait_max_ms(&limit.id).is_some())
+        self.limits_for(request).any(|limit| self.wait_max_ms(&limit.id).is_some())
+    }
+
+    /// How long a request may wait for a limit, ms. `None`: the limit refuses at once.
+    pub fn wait_max_ms(&self, limit: &LimitId) -> Option<u64> {
+        self.extension.wait_max_ms(&self.plan, limit)
+    }
+
+    /// Whether a budget may count a request, and can hold its worst case.
+    pub fn holds_worst_case(&self, request: &NamedRequest) -> bool {
+        self.rules_version >= BUDGET_HOLDS && self.limits_for(request).any(Limit::is_budget)
+    }
+
+    /// Whether the ledger knows the option `needs_money` of a reserve.
+    pub(crate) fn can_require_money(&self) -> bool {
+        self.rules_version >= STATED_MONEY
     }
 
     /// Whether the ledger knows the option `full_rate` of a reserve.

@@ -1,6 +1,19 @@
-//! What a gateway's configuration says about models: their aliases, and which prices of the plan are guesses.
+//! What a gateway's configuration says about models: their aliases, who bills them, and which prices of the plan are guesses.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_proto::ledger::plan::Match;
+
+/// Who is behind an upstream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Biller {
+    /// A big maker of models, at its own address.
+    Maker,
+    /// The cost in its responses replaces the plan's prices.
+    ReportsCost,
+    /// Anybody else, such as one's own server.
+    Other,
+}
 
 /// The aliases of all upstreams, in the order of the configuration, and the guessed prices.
 #[derive(Debug, Default)]
@@ -13,6 +26,8 @@ pub struct ModelSettings {
     served: BTreeSet<String>,
     /// The keys of the plan's `prices.models` that are guesses.
     guessed: BTreeSet<String>,
+    /// For each upstream, the provider's models that it takes.
+    upstreams: Vec<(Match, Biller)>,
 }
 
 impl ModelSettings {
@@ -26,6 +41,17 @@ impl ModelSettings {
     /// Adds a pattern of models that an upstream serves.
     pub fn add_served_pattern(&mut self, pattern: &str) {
         self.served.insert(pattern.to_owned());
+    }
+
+    /// Adds an upstream that takes the provider's models which fit these patterns. Without a pattern, it takes all models.
+    pub fn add_upstream(&mut self, patterns: Vec<String>, biller: Biller) {
+        self.upstreams.push((Match { model: patterns, ..Match::default() }, biller));
+    }
+
+    /// Whether an upstream takes a provider's model, and all that do are wanted.
+    pub(super) fn is_served_only_by(&self, model: &str, is_wanted: impl Fn(Biller) -> bool) -> bool {
+        let mut serving = self.upstreams.iter().filter(|(models, _)| models.takes_model(model)).peekable();
+        serving.peek().is_some() && serving.all(|(_, biller)| is_wanted(*biller))
     }
 
     /// Notes that the price under this key of the plan is a guess.

@@ -401,7 +401,7 @@ impl StandingChecker<'_> {
     /// A full rate with `wait_max` delays requests, and blocks nobody.
     fn would_wait(&self, refusal: &Failure) -> bool {
         refusal.facts.rejection.as_ref().is_some_and(|rejected| {
-            let wait_max_ms = self.policy.extension().wait_max_ms(&rejected.limit);
+            let wait_max_ms = self.policy.wait_max_ms(&rejected.limit);
             rejected.retry_after_ms.zip(wait_max_ms).is_some_and(|(needed_ms, most_ms)| needed_ms <= most_ms)
         })
     }

@@ -137,6 +137,7 @@ impl Record {
         below_hold.set(Unit::Tokens, self.tokens_below_hold);
         below_hold.set(Unit::Micros, self.micros_below_hold);
         let tally = UsageTally {
+            continuable: None,
             tenant: self.tenant.parse().map_err(|_| wrong("tenant"))?,
             owner: self.owner,
             form: if self.batch.is_some() { Form::Plain } else { BACKGROUND_FORM },

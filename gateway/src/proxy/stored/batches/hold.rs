@@ -111,8 +111,7 @@ fn check_allowed(
 }
 
 /// The longest prompt that the models of a line accept. This much is reserved for a line whose prompt the gateway
-/// cannot measure. Single requests do not need this: if one overruns its hold, the next one is refused. But a batch
-/// would overrun once for each line.
+/// cannot measure. For a single request, a missing size is assumed. But a batch would overrun that once for each line.
 fn input_max(line: &ParsedRequest, policy: &Policy) -> Result<u64, ErrorAnswer> {
     let mut models =
         line.model.iter().map(|model| model.as_str()).chain(line.other_models.iter().map(String::as_str));

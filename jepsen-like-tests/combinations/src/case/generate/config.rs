@@ -44,7 +44,9 @@ pub fn add_config(sources: &Sources<'_>, setup: &mut Setup) {
             upstream.alias_spelling = random.random_range(1..=2);
         }
         upstream.retries = sources.open_for_some(Feature::Retries, index, 0.6).is_some();
-        if let Some(mut random) = sources.open_for_some(Feature::HangUps, index, 0.3) {
+        if let Some(mut random) = sources.open_for_some(Feature::HangUps, index, 0.3)
+            && !sources.has(Feature::Defaults)
+        {
             upstream.finishes_abandoned_streams = Some(random.random_bool(0.3));
         }
     }

@@ -3,6 +3,7 @@
 mod acts;
 mod agents;
 mod config;
+mod defaults;
 mod plan;
 mod requests;
 
@@ -27,6 +28,9 @@ impl Case {
         };
         config::add_config(&sources, &mut setup);
         plan::add_plan(&sources, &mut setup);
+        if sources.has(Feature::Defaults) {
+            defaults::use_defaults(&sources, &mut setup);
+        }
         let requests = requests::make_requests(&sources);
         if sources.has(Feature::Agents) {
             agents::scale_limits(&mut setup, &requests);

@@ -36,6 +36,9 @@ pub fn add_plan(sources: &Sources<'_>, setup: &mut Setup) {
 }
 
 fn add_price_keys(sources: &Sources<'_>, setup: &mut Setup) {
+    if sources.has(Feature::LinkedPrompts) {
+        setup.input_max = Some(600);
+    }
     if let Some(mut random) = sources.open(Feature::FinalPrices) {
         // Answers for both models name a date with another price, and only one of them pays it.
         let models = [Model::Large, Model::Medium];
@@ -55,7 +58,7 @@ fn add_price_keys(sources: &Sources<'_>, setup: &mut Setup) {
     }
 }
 
-fn make_limit(id: &str, scope: Scope, unit: Unit, kind: LimitKind, amount: u64) -> Limit {
+pub fn make_limit(id: &str, scope: Scope, unit: Unit, kind: LimitKind, amount: u64) -> Limit {
     Limit {
         id: id.to_owned(),
         scope,

@@ -3,6 +3,7 @@
 use rand::RngExt;
 
 use super::agents::{AGENTS_PER_WAVE, turn_into_agent};
+use super::defaults::SIZE_FACTOR;
 use super::{Sources, find_alias, pick};
 use crate::case::WAVES;
 use crate::case::features::{Feature, make_source};
@@ -53,6 +54,7 @@ fn make_chat(seed: u64, number: usize) -> Request {
         max_tokens: Some(random.random_range(32..160)),
         streams: false,
         has_earlier_answer: false,
+        linked_tokens: 0,
         usage: Usage { prompt, cached, completion: random.random_range(16..70) },
         delay_ms: random.random_range(20..300),
         behaviours: Vec::new(),
@@ -121,9 +123,20 @@ fn vary(sources: &Sources<'_>, number: usize, request: &mut Request) {
         request.max_tokens = Some(1_500);
     }
     // Anthropic's API needs a maximum.
-    if request.entry != Entry::Messages && applies(Feature::NoMaximum, 0.2) {
+    let has_defaults = sources.has(Feature::Defaults);
+    if request.entry != Entry::Messages
+        && let Some(mut random) =
+            sources.open_for_some(Feature::NoMaximum, number, if has_defaults { 0.7 } else { 0.3 })
+    {
         request.max_tokens = None;
-        request.usage.completion *= 3;
+        request.usage.completion *= if has_defaults { pick(&mut random, &[1, 100, 700]) } else { 3 };
+    }
+    if let Some(mut random) = sources.open_for_some(Feature::LinkedPrompts, number, 0.3) {
+        if request.entry != Entry::Background {
+            request.entry = Entry::Responses;
+        }
+        request.linked_tokens = random.random_range(100..400) * if has_defaults { SIZE_FACTOR } else { 1 };
+        request.usage.prompt += request.linked_tokens;
     }
     request.behaviours =
         (0..ATTEMPTS).map(|attempt| pick_behaviour(sources, number, attempt, request)).collect();

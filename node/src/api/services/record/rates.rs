@@ -143,7 +143,7 @@ impl RateList {
                 subject: Some(key.as_ref().into()),
                 quota: is_visible.then_some(quota),
                 is_quota: book.plan()?.plan.limit(&key.limit)?.is_upstream_limit(),
-                wait_max_ms: book.plan_extension()?.wait_max_ms(&key.limit).unwrap_or(0),
+                wait_max_ms: book.plan_extension()?.wait_max_ms(&book.plan()?.plan, &key.limit).unwrap_or(0),
                 ..Default::default()
             })
         })

@@ -1,11 +1,12 @@
-//! What a maker charges with all its models: the fees of its own tools, and discounts. A price gets those that it does not state
-//! itself. docs/reference/costs.md has the same table, with its sources.
+//! The models of the big makers, and what a maker charges with all of them: the fees of its own tools, and discounts. A price gets
+//! those that it does not state itself. docs/reference/costs.md has the same table, with its sources.
 
 use std::sync::Arc;
 
 use holdfast_proto::ledger::plan::{Conditions, Price, Rate, TOKENS_PER_PRICE};
 
 use super::{NameForms, is_free};
+use crate::admission::engine::policy::{Biller, ModelSettings};
 
 /// The currency of the fees.
 const DOLLARS: &str = "USD";
@@ -18,13 +19,14 @@ struct Maker {
     factors: &'static [(&'static str, &'static str, u32)],
 }
 
-const MAKERS: [Maker; 2] = [
+const MAKERS: [Maker; 4] = [
     Maker {
         models: &[
             "gpt-*",
             "o1*",
             "o3*",
             "o4*",
+            "o5*",
             "ft:gpt-*",
             "ft:o4*",
             "chat-latest*",
@@ -46,14 +48,33 @@ const MAKERS: [Maker; 2] = [
         fees: &[("web_search_requests", 10_000), ("code_execution_requests", 4_167)],
         factors: &[],
     },
+    Maker { models: &["gemini-*"], fees: &[], factors: &[] },
+    Maker { models: &["grok-*"], fees: &[], factors: &[] },
 ];
 
-/// Others serve OpenAI's open models, and its search models have fees of their own.
-const EXCEPTIONS: [&str; 2] = ["gpt-oss", "-search-"];
+/// Anybody can serve OpenAI's open models.
+const OPEN_MODELS: &str = "gpt-oss";
+
+/// OpenAI's search models have fees of their own.
+const SEARCH_MODELS: &str = "-search-";
+
+/// Whether a model without a price may get the guess for a maker's models. An empty name stands for a model that the request does
+/// not name.
+pub(super) fn may_guess(settings: &ModelSettings, name: &str) -> bool {
+    let is_open = name.to_ascii_lowercase().contains(OPEN_MODELS);
+    name.is_empty()
+        || find_maker(name).is_some()
+        || settings.is_served_only_by(name, |biller| {
+            biller == Biller::ReportsCost || (biller == Biller::Maker && !is_open)
+        })
+}
 
 /// The price with the terms of the model's maker. `names`: the names of the model.
 pub(super) fn add_terms(price: Arc<Price>, names: &[&str], currency: &str) -> Arc<Price> {
-    let Some(maker) = names.iter().find_map(|name| find_maker(name)).filter(|_| !is_free(&price)) else {
+    let has_usual_fees = |name: &&&str| !name.to_ascii_lowercase().contains(SEARCH_MODELS);
+    let Some(maker) =
+        names.iter().filter(has_usual_fees).find_map(|name| find_maker(name)).filter(|_| !is_free(&price))
+    else {
         return price;
     };
     let mut price = Arc::unwrap_or_clone(price);
@@ -72,8 +93,7 @@ pub(super) fn add_terms(price: Arc<Price>, names: &[&str], currency: &str) -> Ar
 }
 
 fn find_maker(name: &str) -> Option<&'static Maker> {
-    let lower_case = name.to_ascii_lowercase();
-    if EXCEPTIONS.iter().any(|part| lower_case.contains(part)) {
+    if name.to_ascii_lowercase().contains(OPEN_MODELS) {
         return None;
     }
     let forms = NameForms::new(name);

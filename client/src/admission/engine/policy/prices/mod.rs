@@ -94,6 +94,14 @@ pub fn resolve(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Re
         Some(alias) => ResolvedModel { listed: direct.listed, source: PriceSource::Alias, ..alias },
         None => direct,
     };
+    // A bill from a guess is never corrected. A maker's new model costs about as much as its others, but one's own model does not.
+    if matches!(book.unknown, UnknownPrice::OfMakers(_))
+        && resolved.key.is_none()
+        && !makers::may_guess(settings, name)
+        && find_base_entry(book, name).is_none_or(|base| base.price_sum() == 0)
+    {
+        resolved.price = None;
+    }
     // Raise a default or guessed price to that of the base model: `NAME-thinking` costs at least as much as `NAME`.
     let is_unlisted = resolved.key.as_ref().is_none_or(|key| settings.is_guessed(key));
     if is_unlisted
@@ -240,7 +248,7 @@ fn resolve_default_price(book: &PriceList<'_>) -> ResolvedModel {
         _ if book.models.contains_key(ANY_MODEL) => {
             ResolvedModel::with_key(book, ANY_MODEL, PriceSource::Default)
         }
-        UnknownPrice::Ceiling(price) => {
+        UnknownPrice::Ceiling(price) | UnknownPrice::OfMakers(price) => {
             ResolvedModel { price: Some(Arc::clone(price)), ..ResolvedModel::default() }
         }
         UnknownPrice::Refuse => ResolvedModel::default(),

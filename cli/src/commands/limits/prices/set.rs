@@ -1,0 +1,83 @@
+//! `holdfast prices set`: puts the price of one model into the active plan.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+use std::path::Path;
+
+use holdfast_gateway::review::edit::with_entries;
+use holdfast_ledger::ids::ModelName;
+use holdfast_ledger::plan::pattern_of;
+use holdfast_ledger::{Plan, Unit};
+
+use super::Target;
+use crate::calls;
+use crate::commands::limits::plan::{publish, show_publish_result};
+use crate::failure::{Failure, Outcome};
+use crate::prices::write_money;
+use crate::settings::Settings;
+
+/// Options of `prices set`.
+#[derive(Debug, clap::Args)]
+pub struct Set {
+    /// The model's name at its provider
+    model: ModelName,
+    /// The price of a million input tokens, such as "0.10 USD", or 0
+    #[arg(long, value_name = "MONEY")]
+    input: String,
+    /// The price of a million output tokens
+    #[arg(long, value_name = "MONEY")]
+    output: String,
+    /// The price of a million cached input tokens [default: as before, or else that of input]
+    #[arg(long, value_name = "MONEY")]
+    cached: Option<String>,
+    /// The model's longest prompt. A request that links to a document holds this much
+    #[arg(long, value_name = "TOKENS")]
+    input_max: Option<NonZeroU32>,
+    /// The model's longest answer. A request without a maximum holds up to this much
+    #[arg(long, value_name = "TOKENS")]
+    output_max: Option<NonZeroU32>,
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, args: Set) -> Outcome {
+    let client = calls::client(settings)?;
+    let failed = |error| calls::failure("prices set", error);
+    let generation = client.plans().await.map_err(failed)?.generation;
+    let active = client.plan(None).await.map_err(failed)?;
+    let target = Target::parse(Path::new("the active plan"), active.document)?;
+    let currency = target.plan.currency.as_deref().ok_or_else(|| {
+        Failure::failed("the active plan has no currency")
+            .advise("Add a line such as `currency: USD` to the plan.")
+    })?;
+
+    let mut values = BTreeMap::new();
+    for (key, typed) in [("input", Some(args.input)), ("output", Some(args.output)), ("cached", args.cached)]
+    {
+        if let Some(typed) = typed {
+            values.insert(key.to_owned(), write_money(parse_money(key, &typed, currency)?, currency));
+        }
+    }
+    for (key, tokens) in [("input_max", args.input_max), ("output_max", args.output_max)] {
+        values.extend(tokens.map(|tokens| (key.to_owned(), tokens.to_string())));
+    }
+
+    let path = ["prices", "models", &pattern_of(args.model.as_str())];
+    let edited = with_entries(&target.document, &path, &values).ok_or_else(|| {
+        Failure::failed("the active plan is laid out in a way that cannot be changed here")
+            .advise("Nothing was changed. Add the price with `holdfast plan get` and `holdfast plan apply`.")
+    })?;
+    let answer = publish(&client, &edited, Some(generation), false).await?;
+    show_publish_result(settings, &answer, &format!("the price of {:?}", args.model))
+}
+
+/// In a plan, a bare number counts millionths. Nobody means that here.
+fn parse_money(option: &str, typed: &str, currency: &str) -> Outcome<u64> {
+    let typed = typed.trim();
+    match typed.parse::<f64>() {
+        Ok(0.0) => Ok(0),
+        Ok(_) => Err(Failure::usage(format!("--{option} {typed} has no currency"))
+            .advise(format!("Write --{option} \"{typed} {currency}\"."))),
+        Err(_) => Plan::parse_amount(typed, Unit::Micros, Some(currency))
+            .map_err(|problem| Failure::usage(format!("--{option} {problem}"))),
+    }
+}
