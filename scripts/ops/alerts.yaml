@@ -368,7 +368,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} gets tokens without money, so a limit on money does not count that usage"
-          description: "Its log names the limit and a tenant. The calling program must state `micros`."
+          description: "Its log names the limit and a tenant. The caller must state `micros` when it reserves or reports."
           runbook_url: docs/operate/alerts.md#holdfastgatewaymoneyunstated
       # The age counts from the operation's start. Without `for`, one failed settlement of a long stream would fire.
       - alert: HoldfastGatewayUnsettled
