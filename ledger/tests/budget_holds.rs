@@ -89,6 +89,7 @@ fn requests_of_unknown_size_exceed_a_budget_by_at_most_one_of_them() {
                 prompt: tokens(linked + ESTIMATE),
                 capped: tokens(linked + CAPPED_ANSWER),
                 uncapped: tokens(linked + LONGEST_ANSWER),
+                has_waited: random.random_bool(0.2),
             };
             let command =
                 reserve(id, if random.random_bool(0.5) { tokens(10) } else { Amounts::NONE }, worst_case);
@@ -111,7 +112,8 @@ fn requests_of_unknown_size_exceed_a_budget_by_at_most_one_of_them() {
             // What a gateway and a provider make of the receipt.
             let reserved = receipt.reserved.get(Unit::Tokens).unwrap();
             let maximum = receipt.extras.as_ref().unwrap().budget_hold.filter(|hold| hold.needs_maximum);
-            assert!(!running.is_empty() || maximum.is_none(), "seed {seed}: a maximum, although it is alone");
+            let is_crowded = !running.is_empty() || worst_case.has_waited;
+            assert!(is_crowded || maximum.is_none(), "seed {seed}: a maximum, although it is alone");
             let longest_answer = match maximum {
                 _ if reserved < ESTIMATE => reserved,
                 Some(hold) => hold.amounts.get(Unit::Tokens).unwrap().saturating_sub(linked).max(ESTIMATE),

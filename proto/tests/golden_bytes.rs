@@ -558,13 +558,14 @@ fn holds_on_budgets() {
     use holdfast_ledger::capacity::{ReserveOptions, WorstCase};
 
     let tokens = |tokens| Amounts::NONE.with(Unit::Tokens, tokens);
-    let worst_case = WorstCase { prompt: tokens(1), capped: tokens(2), uncapped: tokens(3) };
+    let worst_case =
+        WorstCase { prompt: tokens(1), capped: tokens(2), uncapped: tokens(3), has_waited: true };
     let options =
         ReserveOptions { worst_case: Some(Box::new(worst_case)), needs_money: true, ..Default::default() };
     let reserve = Reserve { id: ID, attempt: 2, request: request(), request_digest: [0xab; 32], key: None };
     check(
         Command::Reserve(reserve).with_options(options.into_shared()).sent_by(Some(&Sender::Gateway)),
-        "08011a8e010a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab800101ba011c4a180a060a040802100112060a04080210021a060a04080210035001",
+        "08011a90010a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab800101ba011e4a1a0a060a040802100112060a04080210021a060a040802100320015001",
     );
     let lower =
         LowerHold { id: ID, operation: "op-1".parse().unwrap(), amounts: tokens(1), on_budgets: tokens(2) };

@@ -97,7 +97,7 @@ prices:
     }
 
     fn has_price(upstreams: &[Upstream], model: &str) -> bool {
-        let book = Plan::parse(PLAN).unwrap().prices.unwrap();
+        let book = Plan::parse(PLAN).expect("the plan is valid").prices.expect("the plan has prices");
         let config = GatewayConfig { upstreams: upstreams.to_vec(), ..GatewayConfig::default() };
         resolve(&PriceList::from_book(&book), &config.model_settings(), model).price.is_some()
     }

@@ -4,7 +4,7 @@ mod changes;
 mod failover;
 pub mod guide;
 mod legacy_wait;
-mod lines;
+pub mod lines;
 mod now;
 mod one_wait;
 mod order;

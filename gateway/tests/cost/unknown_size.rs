@@ -5,6 +5,8 @@ use holdfast_gateway::Dialect;
 use holdfast_proto::ledger::rules::BUDGET_HOLDS;
 use serde_json::{Value, json};
 
+use crate::api::reservations::{new_id, post, reserve, with};
+use crate::capacity::lines::until_waiting;
 use crate::client::{Answer, chat, read};
 use crate::cluster::{Cluster, eventually};
 use crate::world::{BalancedGateways, RunningGateway, World, plan, stop_abandoned};
@@ -186,6 +188,24 @@ async fn a_burst_of_short_chats_waits_and_is_served() {
     let body = chat(json!({"metadata": {"stand_in_stop_after": 20, "stand_in_delay_ms": 100}}));
     assert!(send_at_once(&gateways, CHAT, &body, 30).await.iter().all(|answer| answer.status == 200));
     assert!(world.seen.most_at_once() <= 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chat_that_has_waited_leaves_room_for_others_although_it_is_alone() {
+    let world = World::new(&write_plan("", 5, "")).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let id = new_id(&world);
+    let all = json!({"route": "chat", "amounts": {"micros": 5 * EUR}});
+    with(200, &reserve(&gateway, "acme", id, all).await);
+    let release_after_refusal = async {
+        until_waiting(&world, "money", 1).await;
+        with(200, &post(&gateway, "acme", id, "release", json!({})).await);
+    };
+    tokio::join!(
+        gateway.chat("acme", json!({"metadata": {"stand_in_stop_after": 5}})),
+        release_after_refusal
+    );
+    assert_eq!(list_maxima(&world), [ADDED]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,6 +15,8 @@ pub struct WorstCase {
     pub capped: Amounts,
     /// With that prompt, and the longest answer if it is sent unchanged.
     pub uncapped: Amounts,
+    /// Whether the request has waited for a budget. Others probably wait behind it.
+    pub has_waited: bool,
 }
 
 /// What the budgets of a running request hold in place of its reserved amounts.

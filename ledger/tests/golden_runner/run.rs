@@ -417,7 +417,7 @@ impl Run {
 
     /// `from=gateway`, `from=operator`, or `from=TENANT` for a caller, names the sender. `upstream=NAME`, `rate=full` and `only=key` are options
     /// of a reserve. `names=A,B` are the other names of the model. `rate_tokens=N` goes with a reserve or a settlement.
-    /// `prompt_tokens=N`, `capped_tokens=N` and `uncapped_tokens=N` are a worst case, and `needs=money` is an option too.
+    /// `prompt_tokens=N`, `capped_tokens=N`, `uncapped_tokens=N` and `has=waited` are a worst case, and `needs=money` is an option too.
     fn command(&mut self, words: &Words, document: &[String]) -> Command {
         let sender = words.option("from").map(|name| match name {
             "gateway" => Sender::Gateway,
@@ -437,6 +437,7 @@ impl Run {
                 prompt: words.amounts_with("prompt_"),
                 capped: words.amounts_with("capped_"),
                 uncapped: words.amounts_with("uncapped_"),
+                has_waited: words.option("has") == Some("waited"),
             })
             .filter(|worst_case| *worst_case != WorstCase::default())
             .map(Box::new),

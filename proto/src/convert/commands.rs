@@ -25,7 +25,7 @@ convert! {
     Release <=> ReleaseRequest { id }
     Renew <=> RenewRequest { id, extend_ms by nonzero }
     LowerHold <=> LowerHoldRequest { id, operation, amounts, on_budgets; encode { caller_tenant: None } }
-    WorstCase <=> WorstCase { prompt, capped, uncapped }
+    WorstCase <=> WorstCase { prompt, capped, uncapped, has_waited }
     ReportUnknown <=> ReportUnknownRequest { id, operation }
     Report <=> ReportRequest {
         id, request by decode_reported_request, key as idempotency_key;

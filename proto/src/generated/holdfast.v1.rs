@@ -673,6 +673,9 @@ pub struct WorstCase {
     /// With that prompt, and the longest answer if it is sent unchanged.
     #[prost(message, optional, tag = "3")]
     pub uncapped: ::core::option::Option<Amounts>,
+    /// The request has waited for a budget. It then gets a maximum if that lowers its hold, even if it is alone.
+    #[prost(bool, tag = "4")]
+    pub has_waited: bool,
 }
 /// What an attempt asks of the limits of its upstream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

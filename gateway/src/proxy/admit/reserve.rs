@@ -12,6 +12,7 @@ use holdfast_client::admission::engine::{
 use holdfast_client::{ReservationId, Turn, Unit};
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::capacity::{ReserveOptions, WorstCase};
+use holdfast_proto::ledger::ids::LimitId;
 use holdfast_proto::ledger::plan::{Limit, Price, Route};
 
 use super::debt::admit_despite_debt;
@@ -272,7 +273,10 @@ impl RoutedRequest {
             // The key has a digest of the content, which no new price or limit changes.
             key_only: key.is_some() && policy.has_keyed_retries(),
             rate_tokens: rate_amount.map(|amount| amount.tokens),
-            worst_case: worst_case.clone(),
+            worst_case: worst_case.as_deref().map(|case| {
+                let waited_for = self.waiter.as_ref().and_then(AdmissionWaiter::waited_for);
+                Box::new(WorstCase { has_waited: is_budget(waited_for, policy), ..*case })
+            }),
             ..ReserveOptions::default()
         }
         .into_shared();
@@ -307,7 +311,7 @@ impl RoutedRequest {
         // A refused request may still wait for room, or be admitted despite a debt.
         drop(permit);
         // A budget does not refill, so the request could wait for its own hold.
-        let may_block_itself = has_payer && is_by_budget(&refusal, policy);
+        let may_block_itself = has_payer && is_budget(find_refusing_limit(&refusal), policy);
         if !may_block_itself && let Some(pause) = Pause::from_refusal(&refusal, self.waiter.as_mut()) {
             return Err(RefusalOrWait::Waiting(pause));
         }
@@ -353,8 +357,11 @@ fn check_estimator(policy: &Policy, request: &NamedRequest) -> Result<(), ErrorA
     }
 }
 
-fn is_by_budget(refusal: &Refusal, policy: &Policy) -> bool {
-    let Refusal::Limit(failure) = refusal else { return false };
-    let limit = failure.facts.rejection.as_ref().and_then(|rejection| policy.plan().limit(&rejection.limit));
-    limit.is_some_and(Limit::is_budget)
+fn find_refusing_limit(refusal: &Refusal) -> Option<&LimitId> {
+    let Refusal::Limit(failure) = refusal else { return None };
+    Some(&failure.facts.rejection.as_ref()?.limit)
+}
+
+fn is_budget(limit: Option<&LimitId>, policy: &Policy) -> bool {
+    limit.and_then(|id| policy.plan().limit(id)).is_some_and(Limit::is_budget)
 }

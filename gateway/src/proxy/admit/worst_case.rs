@@ -44,6 +44,7 @@ impl LargestSize {
             prompt: amounts(0),
             capped: amounts(ADDED_MAXIMUM_TOKENS),
             uncapped: amounts(added_maximum.unwrap_or(u64::MAX)),
+            has_waited: false,
         }
     }
 

@@ -89,10 +89,13 @@ impl BudgetTerms {
             amounts.set(unit, uncapped.get(unit).map(|most| most.min(unspent / 2).max(least)));
         }
 
-        let is_crowded = budgets.clone().any(|budget| {
-            let own = amounts.get(budget.lineage.unit).unwrap_or(0);
-            own > 0 && budget.held() > 0 && budget.held().plus(own.into()) > budget.unspent() / 2
-        });
+        // After a burst has ended, the first of its waiters is alone. It leaves room for the others, if a maximum makes any.
+        let leaves_room = worst_case.has_waited && amounts.capped_at(&capped) != amounts;
+        let is_crowded = leaves_room
+            || budgets.clone().any(|budget| {
+                let own = amounts.get(budget.lineage.unit).unwrap_or(0);
+                own > 0 && budget.held() > 0 && budget.held().plus(own.into()) > budget.unspent() / 2
+            });
         if is_crowded {
             amounts = amounts.capped_at(&capped);
         }
