@@ -107,6 +107,7 @@ prices:
         for (url, model, is_priced) in [
             ("http://own.example", "qwen3", false),
             ("http://own.example", "gpt-oss-120b", false),
+            ("http://own.example", "llama3.1:70b", false),
             ("http://own.example", "gpt-9", true),
             ("http://own.example", "anthropic/claude-new", true),
             ("http://own.example", "ollama/llama3.1:latest", true),

@@ -35,6 +35,9 @@ pub fn degrade(form: Form, body: &mut Body, rewrite: &Rewrite) -> Result<Option<
 /// llama.cpp follows this field instead of the API's limit. So a request that has such a limit loses the field.
 pub(crate) const OVERRIDING_BOUND: &str = "n_predict";
 
+/// vLLM refuses a request in which this field is above the limit.
+const LOWER_BOUND: &str = "min_tokens";
+
 /// Limits each completion to `most` tokens, or to the fewest that providers accept. A lower limit in the request stays.
 ///
 /// # Errors
@@ -43,6 +46,9 @@ pub fn bound_completion(form: Form, body: &mut Body, most: u64) -> Result<(), Bo
     let most = most.max(form.bound_min());
     let mut has_limit = false;
     body.remove(OVERRIDING_BOUND);
+    if body.read_whole(LOWER_BOUND)?.is_some_and(|least| least > most) {
+        body.set(LOWER_BOUND, &most);
+    }
     for field in form.bound_fields() {
         if let Some(requested_limit) = body.read_whole(field)? {
             has_limit = true;
@@ -85,6 +91,15 @@ pub fn ask_for_usage(form: Form, body: &mut Body) -> Result<bool, BodyError> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn a_limit_also_lowers_the_fewest_tokens_that_a_request_asks_for() {
+        for (least, wanted) in [(100_000, 100), (5, 5)] {
+            let mut body = Body::parse(format!(r#"{{"min_tokens":{least}}}"#).as_bytes()).unwrap();
+            bound_completion(Form::Chat, &mut body, 100).unwrap();
+            assert_eq!(body.read_whole("min_tokens").unwrap(), Some(wanted));
+        }
+    }
 
     fn degraded(text: &str) -> (String, Option<String>) {
         let rewrite = Rewrite {

@@ -144,7 +144,7 @@ pub(crate) struct FormSpec {
     pub(super) bound_min: u64,
     /// Whether providers refuse a request that does not limit its completion.
     pub(crate) needs_bound: bool,
-    /// Whether the API itself limits such a completion to a few tokens.
+    /// Whether the API itself limits such a completion to a few tokens. Not all servers do.
     pub(crate) has_default_bound: bool,
     /// See [`Form::later_field`].
     pub(super) later_field: Option<&'static str>,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use holdfast_client::admission::engine::policy::{PriceList, find_plain_entry, strip_date};
 use holdfast_proto::ledger::plan::{CLASSES, Plan, PlanError, Price};
+use holdfast_yaml::Node;
 
 use super::{Review, format_first_names, line};
 
@@ -26,11 +27,10 @@ fn price_of_class(price: &Price, class: &str) -> Option<u64> {
 impl Review {
     /// Extends an edit of the mapping at `path`, if that is a model's price. A class that only repeats an edited class gets the same
     /// new value. Otherwise a new price of output would not apply to reasoning, which is most of a model's output.
-    pub(crate) fn add_following_classes(&self, path: &[&str], values: &mut BTreeMap<String, String>) {
+    pub fn add_following_classes(&self, path: &[&str], values: &mut BTreeMap<String, String>) {
         let ["prices", "models", key] = path else { return };
         let price = self.plan.prices.as_ref().and_then(|book| book.models.get(*key));
-        let written = path.iter().try_fold(&self.root, |node, key| Some(&node.entry(key)?.node));
-        let Some((price, written)) = price.zip(written) else { return };
+        let Some((price, written)) = price.zip(self.find_node(path)) else { return };
         let mut changed = values.clone();
         for (class, parent) in PARENTS {
             let follows =
@@ -45,6 +45,16 @@ impl Review {
             }
             changed.insert(class.to_owned(), value);
         }
+    }
+
+    /// The keys of the mapping at `path` that an edit with these values leaves as they are.
+    pub fn list_kept_keys(&self, path: &[&str], values: &BTreeMap<String, String>) -> Vec<&str> {
+        let keys = self.find_node(path).into_iter().flat_map(Node::entries).map(|entry| entry.key.as_str());
+        keys.filter(|key| !values.contains_key(*key)).collect()
+    }
+
+    fn find_node(&self, path: &[&str]) -> Option<&Node> {
+        path.iter().try_fold(&self.root, |node, key| Some(&node.entry(key)?.node))
     }
 
     /// A warning for each price that differs from the plan `before`, while dated entries of its model keep their own price.

@@ -135,11 +135,10 @@ async fn a_stored_response_counts_with_its_real_size_at_both_gateways() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pictures_completions_and_dry_runs_hold_their_estimate() {
+async fn pictures_and_dry_runs_hold_their_estimate() {
     let picture = json!([{"type": "image_url", "image_url": {"url": "https://files.internal/a.png"}}]);
     for (route, path, mut body) in [
         ("", CHAT, json!({"messages": [{"role": "user", "content": picture}], "max_tokens": 100})),
-        ("", "/v1/completions", json!({"prompt": "Hi"})),
         ("    rollout: shadow\n", CHAT, chat(json!({}))),
     ] {
         let world = World::new(&write_plan(route, 1, "")).await;
@@ -156,6 +155,20 @@ async fn pictures_completions_and_dry_runs_hold_their_estimate() {
         }
         assert_eq!(list_maxima(&world), [body["max_tokens"].as_u64(); 8]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn text_completions_hold_a_long_answer_but_get_no_maximum() {
+    let (world, gateways) = start(5).await;
+    let orders = json!({"stand_in_stall_after": 3});
+    let body =
+        json!({"model": "large", "prompt": "Hi", "max_tokens": null, "stream": true, "metadata": orders});
+    let mut running = Vec::new();
+    for _ in 0..6 {
+        running.push(gateways.send("POST", "/v1/completions", &[ACME, NO_WAIT], body.to_string()).await);
+    }
+    assert_eq!(running[5].status(), 429);
+    assert_eq!(list_maxima(&world), [None; 5]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

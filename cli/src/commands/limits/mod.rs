@@ -12,7 +12,7 @@ group! {
     "Limits and prices":
     /// Check, apply, show and compare plans
     plan(Command) as_client,
-    /// Import and update the prices of models from public price lists
+    /// Set the prices of models, or import and update them from public price lists
     prices(Command) as_client,
     /// Import the limits of another gateway: models, prices, teams, keys and budgets become a plan
     import(Command) as_client,

@@ -63,7 +63,7 @@ fn an_own_model_is_refused_until_it_has_a_price_and_then_pays_that() {
     }
     assert_eq!(home.provider.seen.count(), 0);
 
-    let set = |input| home.ask(&["prices", "set", "qwen3-32b", "--input", input, "--output", "0"]);
+    let set = |input| home.ask(&["prices", "set", "qwen*", "--input", input, "--output", "0"]);
     for (typed, advice) in [("0.10", "0.10 USD"), ("0.10 EUR", "USD"), ("cheap", "--input")] {
         let failed = set(typed);
         assert!(failed.code == 2 && failed.stderr.contains(advice), "{typed}: {}", failed.stderr);
@@ -75,6 +75,27 @@ fn an_own_model_is_refused_until_it_has_a_price_and_then_pays_that() {
             (reply.status == 200 && reply.header("x-holdfast-cost") == cost).then_some(()).ok_or(reply.body)
         });
     }
+}
+
+#[test]
+fn a_set_price_also_applies_to_reasoning_and_names_the_prices_that_stay() {
+    let home = Home::new();
+    let _up = home.start(home.up("sk"));
+    let set = |model| home.ask(&["prices", "set", model, "--input", "0", "--output", "7 USD"]).document();
+    let warnings = set("gpt-4o")["warnings"].to_string();
+    assert!(
+        warnings.contains("other prices: cached") && warnings.contains("gpt-4o-2024-05-13"),
+        "{warnings}"
+    );
+    assert!(set("own")["warnings"].is_null());
+
+    let document = || home.ask(&["plan", "get"]).document()["document"].as_str().unwrap().to_owned();
+    let entry = "    thinker: { input: 1 USD, output: 2 USD, reasoning: 2 USD }\n    own:";
+    let file = home.folder.path().join("plan.yaml");
+    std::fs::write(&file, document().replace("    own:", entry)).unwrap();
+    home.ask(&["plan", "apply", file.to_str().unwrap()]).document();
+    set("thinker");
+    assert!(document().contains("reasoning: 7 USD"));
 }
 
 #[test]

@@ -64,8 +64,8 @@ impl LargestSize {
 impl RoutedRequest {
     /// The largest size of a request at the models of a group. `None` if its estimate is its largest size already.
     pub(crate) fn find_largest_size(&self, group: &Group, parsed: &ParsedRequest) -> Option<LargestSize> {
-        let is_open_ended = parsed.estimate.choices > 0
-            && !(parsed.is_bounded || parsed.is_bounded_after_change || parsed.form.spec().has_default_bound);
+        let is_open_ended =
+            parsed.estimate.choices > 0 && !(parsed.is_bounded || parsed.is_bounded_after_change);
         if parsed.media.is_some() || (!is_open_ended && parsed.linked == LinkedPrompt::Nothing) {
             return None;
         }
@@ -86,8 +86,8 @@ impl RoutedRequest {
         };
         let mut completion =
             is_open_ended.then(|| find_longest(|policy, model| policy.resolve(model).output_max));
-        // A summary or a decision cannot get a maximum, and is short anyway.
-        if !takes_bound(self.incoming.head.uri.path()) {
+        // What cannot get a maximum is usually short.
+        if !self.may_add_maximum(parsed) {
             completion = completion.map(|longest| longest.min(ADDED_MAXIMUM_TOKENS));
         }
         Some(LargestSize { estimate: Estimate { prompt, ..parsed.estimate }, completion })
@@ -95,9 +95,14 @@ impl RoutedRequest {
 
     /// The maximum that keeps a request within its hold. `None` if it needs none. Call it before the request is changed.
     pub(crate) fn find_added_maximum(&self, own: &GroupRequest, hold: Option<BudgetHold>) -> Option<u64> {
-        let hold = hold.filter(|hold| hold.needs_maximum && takes_bound(self.incoming.head.uri.path()))?;
+        let hold = hold.filter(|hold| hold.needs_maximum && self.may_add_maximum(&own.parsed))?;
         let size =
             self.find_largest_size(&own.group, &own.parsed).filter(|size| size.completion.is_some())?;
         size.find_maximum(&own.parsed, own.price.as_deref(), hold)
+    }
+
+    /// A maximum must not replace an API's own short default, because answers would become longer.
+    fn may_add_maximum(&self, parsed: &ParsedRequest) -> bool {
+        takes_bound(self.incoming.head.uri.path()) && !parsed.form.spec().has_default_bound
     }
 }

@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::Path;
 
+use holdfast_gateway::review::Review;
 use holdfast_gateway::review::edit::with_entries;
 use holdfast_ledger::ids::ModelName;
-use holdfast_ledger::plan::pattern_of;
 use holdfast_ledger::{Plan, Unit};
+use holdfast_proto::json;
 
 use super::Target;
 use crate::calls;
-use crate::commands::limits::plan::{publish, show_publish_result};
+use crate::commands::limits::plan::{publish, published_text};
+use crate::commands::warnings;
 use crate::failure::{Failure, Outcome};
 use crate::prices::write_money;
 use crate::settings::Settings;
@@ -19,7 +21,7 @@ use crate::settings::Settings;
 /// Options of `prices set`.
 #[derive(Debug, clap::Args)]
 pub struct Set {
-    /// The model's name at its provider
+    /// The model's name at its provider, or a pattern such as "qwen*"
     model: ModelName,
     /// The price of a million input tokens, such as "0.10 USD", or 0
     #[arg(long, value_name = "MONEY")]
@@ -61,13 +63,28 @@ pub async fn run(settings: &Settings, args: Set) -> Outcome {
         values.extend(tokens.map(|tokens| (key.to_owned(), tokens.to_string())));
     }
 
-    let path = ["prices", "models", &pattern_of(args.model.as_str())];
+    let path = ["prices", "models", args.model.as_str()];
+    let mut problems = Vec::new();
+    if let Some(before) = Review::of(&target.document) {
+        before.add_following_classes(&path, &mut values);
+        let mut kept = before.list_kept_keys(&path, &values);
+        kept.retain(|key| !["input_max", "output_max", "final"].contains(key));
+        if !kept.is_empty() {
+            problems.push(format!(
+                "the model keeps its other prices: {}; to change them, edit the plan",
+                kept.join(", ")
+            ));
+        }
+    }
     let edited = with_entries(&target.document, &path, &values).ok_or_else(|| {
         Failure::failed("the active plan is laid out in a way that cannot be changed here")
             .advise("Nothing was changed. Add the price with `holdfast plan get` and `holdfast plan apply`.")
     })?;
     let answer = publish(&client, &edited, Some(generation), false).await?;
-    show_publish_result(settings, &answer, &format!("the price of {:?}", args.model))
+    let side_effects = Review::of(&edited).map(|after| after.list_edit_warnings(&target.plan));
+    problems.extend(side_effects.into_iter().flatten().map(|warning| warning.problem));
+    let text = || published_text(&answer, &format!("the price of {:?}", args.model));
+    warnings::show(settings, json::Changed::published(&answer), &problems, text)
 }
 
 /// In a plan, a bare number counts millionths. Nobody means that here.

@@ -98,7 +98,6 @@ pub fn resolve(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Re
     if matches!(book.unknown, UnknownPrice::OfMakers(_))
         && resolved.key.is_none()
         && !makers::may_guess(settings, name)
-        && find_base_entry(book, name).is_none_or(|base| base.price_sum() == 0)
     {
         resolved.price = None;
     }
