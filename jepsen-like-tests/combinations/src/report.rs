@@ -55,7 +55,10 @@ fn write_options(case: &Case) -> String {
 /// Prints what a fixed test of a violation needs: the setup, the acts and faults, and the calls of its request.
 pub fn print_story(history: &History, request: Option<usize>) {
     let setup = &history.case.setup;
-    println!("options: {}\n\n{}", write_options(&history.case), setup.write_plan());
+    let plan = setup.write_plan();
+    // The first plan has hundreds of prices, and a case changes none of them.
+    let shown = plan.split_once("\n# Prices for").map_or(plan.as_str(), |(limits, _)| limits);
+    println!("options: {}\n\n{shown}", write_options(&history.case));
     for upstream in &setup.upstreams {
         println!("{upstream:?}");
     }

@@ -191,7 +191,9 @@ fn bound_cost(evidence: &Evidence<'_>, trace: &Trace<'_>, attempt: &Attempt, uni
     let usual = evidence.first_setup().completion_tokens();
     let maximum = attempt.max_tokens.filter(|sent| trace.request.max_tokens.is_some() || *sent < usual);
     let completion = maximum.unwrap_or(usual.max(2 * attempt.usage.completion));
-    let usage = Usage { prompt: *trace.request.bound_prompt_estimate().end(), cached: 0, completion };
+    // A linked prompt is larger than its estimate.
+    let prompt = attempt.usage.prompt.max(*trace.request.bound_prompt_estimate().end());
+    let usage = Usage { prompt, cached: 0, completion };
     *evidence.measure(trace, unit, &attempt.model, usage).end()
 }
 
