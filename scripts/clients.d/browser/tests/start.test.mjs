@@ -18,7 +18,7 @@ const COMPLETION = {
 };
 const list = (...ids) => ({ data: ids.map((id) => ({ id })) });
 const RESPONSES = {
-  "/openai/v1/models": list("text-embedding-3-small", "unpriced-mini", "gpt-5", "gpt-5-mini"),
+  "/openai/v1/models": list("text-embedding-3-small", "gpt-next-mini", "gpt-5", "gpt-5-mini"),
   "/openai/v1/chat/completions": COMPLETION,
   "/anthropic/v1/models": list("claude-opus-5", "claude-haiku-5-5"),
   "/anthropic/v1/messages": {
@@ -112,7 +112,7 @@ test("the link works once, and leads to a budget and a key that OpenAI's SDK can
   const listed = await admin.page.evaluate(async () => (await fetch("../api/admin/keys", { headers: { "X-Holdfast-Console": "1" } })).json());
   assert.equal(listed.keys.find(({ id }) => id === "laptop").forward_only, true, "the key's holder cannot state usage");
 
-  await admin.find("combobox", "Model").fill("unpriced-mini");
+  await admin.find("combobox", "Model").fill("gpt-next-mini");
   await admin.press("Send request");
   await admin.sees("This price is a guess");
   const guessed = await admin.find("link", "See the request").getAttribute("href");
@@ -149,7 +149,7 @@ test("the link works once, and leads to a budget and a key that OpenAI's SDK can
   await second.leaves();
 
   await up.stop();
-  assert.ok(up.said().includes("unpriced-mini"), "the log lacks the refused request");
+  assert.ok(up.said().includes("gpt-next-mini"), "the log lacks the refused request");
   const secrets = [PROVIDER_KEY, apiKey, ...[up.link, link].map((one) => one.split("link=")[1]), ...cookies.map(({ value }) => value)];
   for (const secret of secrets) assert.ok(!up.said().includes(secret), `the log has ${secret}`);
 });
@@ -184,10 +184,10 @@ test("the first week needs no YAML: a team and a key with budgets, a price, and 
   await admin.press("Done");
   await admin.sees("of $2");
   assert.match(JSON.stringify(await up.holdfast("key", "list")), /"forward_only":true/);
-  const asks = () => chat(up.gateway, secret, 20, { model: "unpriced-mini" });
+  const asks = () => chat(up.gateway, secret, 20, { model: "gpt-next-mini" });
   assert.ok((await asks()).headers.has("x-holdfast-price"));
 
-  await admin.awaits("overview", "Overview", "unpriced-mini has a guessed price");
+  await admin.awaits("overview", "Overview", "gpt-next-mini has a guessed price");
   assert.doesNotMatch(await admin.page.getByRole("main").innerText(), /a day|about \$/);
   await goes("Models");
   await admin.press("Test openai");
@@ -200,13 +200,13 @@ test("the first week needs no YAML: a team and a key with budgets, a price, and 
   await admin.sees("last call failed", admin.find("table", "Upstreams"));
   provider.key = PROVIDER_KEY;
   const price = { Input: "20000", Output: "20000" };
-  await fills("Set price of unpriced-mini", price);
+  await fills("Set price of gpt-next-mini", price);
   await admin.sees("The new price has none of these");
   await up.holdfast("plan", "apply", await changedPlan(up));
   await admin.press("Review changes");
   await admin.sees("Somebody else has changed the plan");
-  await fills("Set price of unpriced-mini", price, "Review changes");
-  await admin.sees("unpriced-mini: { input: 20000 USD, output: 20000 USD }");
+  await fills("Set price of gpt-next-mini", price, "Review changes");
+  await admin.sees("gpt-next-mini: { input: 20000 USD, output: 20000 USD }");
   await admin.press("Apply plan");
   await admin.sees(/^\$20,000.00$/);
   await fills("Price a model", { Model: "gpt-4o-2024-08-06" }, "Go on");

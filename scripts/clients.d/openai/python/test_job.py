@@ -80,6 +80,7 @@ def server(tmp_path):
         config.write_text(UPSTREAM.format("openai", busy, BUSY_MODEL) + UPSTREAM.format("local", idle, IDLE_MODEL))
         with running("up", "--config", config, env=server.env):
             until("holdfast up is ready", server.is_ready)
+            server.holdfast("prices", "set", IDLE_MODEL, "--input", "0.10 USD", "--output", "0.40 USD")
             plan = server.holdfast("plan", "get").replace("\nlimits:\n", f"\nlimits:\n{quota}")
             assert quota in plan
             server.holdfast("plan", "apply", "-", text=plan)
