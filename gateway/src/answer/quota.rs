@@ -259,7 +259,6 @@ impl RemainingQuota {
                 .saturating_sub(reserved.get(ledger_unit).unwrap_or(0));
             let rows = self.rows.iter_mut().map(|row| &mut row.quota);
             for row in rows.filter(|row| row.unit() == unit && row.epoch_start_ms.is_some()) {
-                row.used = row.used.saturating_sub(beyond);
                 row.held = row.held.saturating_sub(beyond);
                 row.remaining = row.remaining.map(|remaining| remaining.saturating_add(beyond));
                 if let Some(limit) = row.limit.filter(|limit| *limit > 0) {

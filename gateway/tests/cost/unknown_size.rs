@@ -175,14 +175,13 @@ async fn text_completions_hold_a_long_answer_but_get_no_maximum() {
 async fn only_a_crowded_budget_adds_a_maximum() {
     // Alone, also on a budget that is far below the worst case. The second of two gets what the other half pays for.
     let (world, gateways) = start(1).await;
-    let first = begin_endless(&gateways, "large").await;
+    let _first = begin_endless(&gateways, "large").await;
     let second = begin_endless(&gateways, "large").await;
     let [None, Some(maximum @ 16_600..16_667)] = list_maxima(&world)[..] else {
         panic!("{:?}", list_maxima(&world))
     };
     assert_eq!(second.headers()["x-quota-granted-tokens"], maximum.to_string());
     // Its own worst case does not show as used.
-    assert_eq!(first.headers()["x-quota-used"].to_str().unwrap().parse::<u64>().unwrap() / 1_000, 122);
     let third = read(begin_endless(&gateways, "large").await).await;
     assert_eq!(third.status, 429);
     assert!(third.text.contains("needs room for a long answer; send max_tokens"), "{}", third.text);
@@ -193,6 +192,15 @@ async fn only_a_crowded_budget_adds_a_maximum() {
         assert_eq!(begin_endless(&gateways, model).await.status(), 200);
     }
     assert_eq!(list_maxima(&world), [None, None, ADDED, None]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_shows_what_is_spent_and_its_estimate_but_not_its_worst_case() {
+    let world = World::new(&write_plan("", 5, "")).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    gateway.chat("acme", json!({"max_tokens": 1, "metadata": {"stand_in_prompt_tokens": 200_000}})).await;
+    let running = begin_endless(&gateway, "large").await;
+    assert_eq!(running.headers()["x-quota-used"].to_str().unwrap().parse::<u64>().unwrap() / 1_000, 1_122);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -121,6 +121,7 @@ const THEMES: [&[Feature]; 4] = {
             Counts,
             EarlierAnswers,
             CachedPrompts,
+            LargeMaximum,
         ],
         &[
             Fallbacks,

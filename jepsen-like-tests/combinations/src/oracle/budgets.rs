@@ -199,7 +199,7 @@ fn measure_answer(
     } else if route_max.is_some_and(|most| attempt.usage.total() > most) {
         Some(exceptions::BEYOND_RESERVATION_MAX)
     } else {
-        trace.repeats_without_maximum.contains(&attempt.id).then_some(exceptions::MAXIMUM_REJECTED)
+        trace.repeats_without_maximum.contains_key(&attempt.id).then_some(exceptions::MAXIMUM_REJECTED)
     };
     Some((*amount.start(), evidence.find_exemption(limit, trace, attempt).or(unheld)))
 }

@@ -1,5 +1,7 @@
 //! A history, sorted by calls, with the questions that several checkers ask.
 
+use std::collections::BTreeMap;
+
 use super::exceptions::{self, Exception};
 use super::timeline::{Span, Timeline};
 use super::trace::{Role, Trace};
@@ -183,7 +185,7 @@ impl<'a> Evidence<'a> {
 
     /// The time from which the call must have been judged: after a wait, shortly before its first attempt.
     pub fn find_turn(&self, trace: &Trace<'_>) -> Span {
-        let arrived_ms = trace.attempts.first().map_or(0, |attempt| attempt.arrived_ms);
+        let arrived_ms = trace.attempts.first().map_or(0, |attempt| trace.find_begin_ms(attempt));
         let has_waited = self.may_wait(trace) && !trace.is_disturbed;
         let turn_ms = if has_waited { arrived_ms.saturating_sub(trace.slack_ms) } else { 0 };
         turn_ms.max(trace.call.sent_ms)..=*trace.span.end()
@@ -197,7 +199,7 @@ impl<'a> Evidence<'a> {
 fn make_trace<'a>(history: &'a History, timeline: &Timeline<'a>, call: &'a Call) -> Trace<'a> {
     let request = &history.case.requests[call.request];
     let mut attempts: Vec<&Attempt> = Vec::new();
-    let mut repeats_without_maximum = Vec::new();
+    let mut repeats_without_maximum = BTreeMap::new();
     for attempt in history.attempts.iter().filter(|attempt| attempt.trace_id == call.trace_id) {
         // If a provider rejects a maximum that the gateway has added, the repeat without it belongs to the same attempt.
         let is_repeated = |earlier: &mut &Attempt| {
@@ -206,8 +208,8 @@ fn make_trace<'a>(history: &'a History, timeline: &Timeline<'a>, call: &'a Call)
                 && attempt.max_tokens.is_none()
                 && (&earlier.upstream, &earlier.model) == (&attempt.upstream, &attempt.model)
         };
-        if attempts.pop_if(is_repeated).is_some() {
-            repeats_without_maximum.push(attempt.id);
+        if let Some(rejected) = attempts.pop_if(is_repeated) {
+            repeats_without_maximum.insert(attempt.id, rejected.arrived_ms);
         }
         attempts.push(attempt);
     }

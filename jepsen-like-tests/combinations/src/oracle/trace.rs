@@ -1,6 +1,6 @@
 //! One call with its attempts and its rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::timeline::Span;
 use crate::case::names::Model;
@@ -15,8 +15,8 @@ pub struct Trace<'a> {
     pub call: &'a Call,
     pub request: &'a Request,
     pub attempts: Vec<&'a Attempt>,
-    /// The ids of those that came after the provider had rejected an added maximum.
-    pub repeats_without_maximum: Vec<usize>,
+    /// The ids of those that came after the provider had rejected an added maximum, with the arrival of the rejected one, ms.
+    pub repeats_without_maximum: BTreeMap<usize, u64>,
     /// Without refunds.
     pub rows: Vec<&'a Row>,
     /// From the sending until no gateway holds anything for the call.
@@ -62,6 +62,11 @@ impl Row {
 }
 
 impl<'a> Trace<'a> {
+    /// When the wait for an attempt was over, ms.
+    pub fn find_begin_ms(&self, attempt: &Attempt) -> u64 {
+        self.repeats_without_maximum.get(&attempt.id).copied().unwrap_or(attempt.arrived_ms)
+    }
+
     pub fn error(&self) -> Option<&'a ErrorReply> {
         if let Reply::Error(error) = &self.call.reply { Some(error) } else { None }
     }

@@ -59,7 +59,7 @@ fn bound_step_ms(trace: &Trace<'_>) -> u64 {
 fn check_wait_ends(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
     let wait_max_ms =
         evidence.list_limits(trace).iter().filter_map(|limit| limit.wait_max_ms).max().unwrap_or(0);
-    let until_ms = trace.attempts.first().map_or(trace.call.ended_ms, |first| first.arrived_ms);
+    let until_ms = trace.attempts.first().map_or(trace.call.ended_ms, |first| trace.find_begin_ms(first));
     let took_ms = until_ms.saturating_sub(trace.call.sent_ms);
     if took_ms > wait_max_ms + trace.slack_ms + WAIT_OVERRUN_MS_MAX {
         verdict.report_call(
@@ -101,7 +101,7 @@ fn check_recorded_wait_is_true(trace: &Trace<'_>, verdict: &mut Verdict) {
 fn check_wait_is_recorded(trace: &Trace<'_>, verdict: &mut Verdict) {
     let Some(first) = trace.attempts.first().filter(|_| !trace.has_lost_attempt()) else { return };
     let Some(waited_ms) = trace.find_waited_ms() else { return };
-    let seen_ms = first.arrived_ms.saturating_sub(trace.call.sent_ms);
+    let seen_ms = trace.find_begin_ms(first).saturating_sub(trace.call.sent_ms);
     if waited_ms + bound_step_ms(trace) < seen_ms {
         let detail = format!("the rows say it has waited {waited_ms} ms, and the caller saw {seen_ms} ms");
         verdict.report_call("wait_understated", trace, detail);
@@ -126,7 +126,7 @@ fn check_nothing_is_held(trace: &Trace<'_>, verdict: &mut Verdict) {
         trace.attempts.iter().take_while(|attempt| !attempt.may_have_run() && !attempt.is_rejected());
     for (failed, next) in free_attempts.zip(trace.attempts.iter().skip(1)) {
         let Some(failed_ms) = failed.ended_ms else { continue };
-        let has_waited = failed_ms + RETRY_PAUSE_MS_MAX + step_ms < next.arrived_ms;
+        let has_waited = failed_ms + RETRY_PAUSE_MS_MAX + step_ms < trace.find_begin_ms(next);
         let was_held = trace.rows.iter().any(|row| {
             row.reserved_ms.is_some_and(|ms| ms <= failed_ms)
                 && row.ended_ms.is_some_and(|ms| ms >= next.arrived_ms)
@@ -207,7 +207,7 @@ fn check_counted(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdi
     let Some(row) = uncounted.max_by_key(|row| find_earlier_wait_ms(row)) else { return };
     let faults = evidence.timeline.list_faults(&trace.span);
     let was_seen_waiting = trace.attempts.first().zip(faults.first()).is_some_and(|(first, fault)| {
-        trace.call.sent_ms + trace.slack_ms < first.arrived_ms.min(fault.began_ms)
+        trace.call.sent_ms + trace.slack_ms < trace.find_begin_ms(first).min(fault.began_ms)
     });
     if (was_seen_waiting || find_earlier_wait_ms(row) > 0) && !evidence.may_be_dry_run(trace) {
         verdict.report_call("uncounted", trace, format!("it has waited, and then ran as {}", row.kind));
@@ -229,10 +229,9 @@ fn check_order(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict
     let overtakes = |other: &&Trace<'_>| {
         Scope::User.joins(&trace.request.caller, &other.request.caller)
             && is_clearly_before(trace.call.sent_ms, other.call.sent_ms)
-            && other
-                .attempts
-                .first()
-                .is_some_and(|first| is_clearly_before(first.arrived_ms, attempt.arrived_ms))
+            && other.attempts.first().is_some_and(|first| {
+                is_clearly_before(other.find_begin_ms(first), trace.find_begin_ms(attempt))
+            })
             && list_passed_lines(evidence, other).is_some_and(|passed| passed == lines)
     };
     let Some(other) = evidence.traces.iter().find(overtakes) else { return };
