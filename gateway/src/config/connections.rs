@@ -196,9 +196,9 @@ impl Default for Requests {
             drain_ms: 30_000,
             tenant_share_percent: SHARE_PERCENT,
             user_header: "x-holdfast-user".into(),
-            user_header_owns_ids: false,
+            user_header_owns_ids: true,
             front_keys: Vec::new(),
-            refuse_unpriced: false,
+            refuse_unpriced: true,
             guessed_prices: Vec::new(),
             shared_files: Vec::new(),
             // With Anthropic's API, Qwen Code sends Claude Code's name with its own version.

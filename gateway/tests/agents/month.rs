@@ -27,12 +27,7 @@ impl Company {
             .replace("values_max: 10_000", &format!("values_max: {RUNS_MAX}"))
             .replace("concurrency: 128", &format!("concurrency: {SLOTS}"));
         let world = World::new(&plan).await;
-        let gateways = world
-            .gateways(|config| {
-                name_upstream("anthropic")(config);
-                config.requests.refuse_unpriced = true;
-            })
-            .await;
+        let gateways = world.gateways(|config| name_upstream("anthropic")(config)).await;
         Company { world, gateways }
     }
 

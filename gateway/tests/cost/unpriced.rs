@@ -34,8 +34,8 @@ async fn usage_without_a_price_is_counted_and_marked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strict_gateway_refuses_what_has_no_price() {
-    let (_world, gateway) = before_echo(|config| config.requests.refuse_unpriced = true).await;
+async fn a_gateway_refuses_what_has_no_price() {
+    let (_world, gateway) = before_echo(|_| {}).await;
     let search = json!([{"type": "web_search_20250305"}]);
     for (request, refused) in [
         (json!({"model": "big", "speed": "fast"}), Some("speed=fast")),

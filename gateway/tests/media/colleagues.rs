@@ -132,7 +132,9 @@ async fn the_users_of_a_front_end_are_kept_apart_by_a_setting() {
     for (name, is_on) in [("a", false), ("b", true)] {
         let adjust = |config: &mut GatewayConfig| {
             deletes(config);
-            config.requests.user_header_owns_ids = is_on;
+            if !is_on {
+                config.requests.user_header_owns_ids = false;
+            }
         };
         let gateway = world.gateway(name, adjust).await;
         let own = store(&gateway, &named("ada")).await;

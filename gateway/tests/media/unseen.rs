@@ -43,7 +43,11 @@ async fn messages(gateway: &RunningGateway, model: &str, block: Value) -> Answer
 #[tokio::test(flavor = "multi_thread")]
 async fn a_line_that_names_stored_content_needs_the_longest_prompt_of_its_model() {
     let world = World::new(&plan("", LIMITS)).await;
-    let gateways = [world.gateway("a", both_apis).await, world.gateway("b", both_apis).await];
+    let allow_file_search = |config: &mut holdfast_gateway::GatewayConfig| {
+        both_apis(config);
+        config.requests.refuse_unpriced = false;
+    };
+    let gateways = [world.gateway("a", allow_file_search).await, world.gateway("b", allow_file_search).await];
     let line = |more: Value| {
         let mut line = json!({"model": "large", "input": "Go on", "max_output_tokens": 16});
         line.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());

@@ -33,7 +33,13 @@ async fn a_degraded_request_without_an_answer_pays_what_the_sent_body_could_cost
     let degrade = "    degrade: { light: { model: { large: small, tiny: large }, max_tokens: 500, without: [tools] } }\n";
     let world = World::new(&plan(degrade, LIMITS_AND_PRICES)).await;
     let provider = start_late_provider().await;
-    let gateway = gateway(&world, "a", vec![provider.named("a", &[])]).await;
+    let gateway = world
+        .gateway("a", |config| {
+            config.upstream = provider.named("a", &[]);
+            // Only `small` has the prices of options, so that each cost shows which model was paid.
+            config.requests.refuse_unpriced = false;
+        })
+        .await;
     let tools = json!([{"type": "function", "function": {"name": "f", "description": "long ".repeat(300)}}]);
 
     // The tenant, its request, the tokens of the completions, and the micros.

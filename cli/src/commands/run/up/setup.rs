@@ -65,8 +65,6 @@ pub fn load_user_config(
     let log_level = "warn,holdfast::acts=info".to_owned();
     let mut defaults = GatewayConfig { name, log_level, ..GatewayConfig::default() };
     defaults.access.mode = holdfast_gateway::AccessMode::Closed;
-    defaults.requests.refuse_unpriced = true;
-    defaults.requests.user_header_owns_ids = true;
     defaults.requests.guessed_prices = FAMILIES.map(|family| format!("claude-{family}-*")).into();
     let listen =
         listen.map(|at| Layer { source: "--listen".into(), key: "listen".into(), text: at.to_string() });
