@@ -132,7 +132,7 @@ test("a turn that is refused after it has waited with keep-alives shows the reas
   const other = fetch(`${HASTY_GATEWAY}/v1/responses`, { method: "POST", headers, body, signal: leave.signal });
   await Promise.race([arrived, other.then(async (early) => assert.fail(await early.text()))]);
 
-  configure(`model = "large"\n${OWN_PROVIDER.replace(GATEWAY, HASTY_GATEWAY)}stream_max_retries = 1\n`);
+  configure(`model = "large"\nweb_search = "disabled"\n${OWN_PROVIDER.replace(GATEWAY, HASTY_GATEWAY)}stream_max_retries = 1\n`);
   const { status, retries, text } = await turn();
   // Only the event of a stream has the last sentence.
   assert.match(text, /the limit one-at-once .* Please try again in \d+s/);
