@@ -172,6 +172,20 @@ async fn text_completions_hold_a_long_answer_but_get_no_maximum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_chat_with_a_maximum_of_0_reaches_no_provider() {
+    let (world, gateways) = start(5).await;
+    for field in ["max_tokens", "max_completion_tokens"] {
+        let refused = gateways.chat("acme", json!({ field: 0 })).await;
+        assert!(
+            refused.status == 400 && refused.text.contains(&format!("{field} is 0; it must be at least 1")),
+            "{}",
+            refused.text
+        );
+    }
+    assert_eq!(list_maxima(&world), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_a_crowded_budget_adds_a_maximum() {
     // Alone, also on a budget that is far below the worst case. The second of two gets what the other half pays for.
     let (world, gateways) = start(1).await;

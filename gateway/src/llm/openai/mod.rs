@@ -107,6 +107,8 @@ pub(super) static CHAT: FormSpec = FormSpec {
     prompt_fields: &["messages", "tools", "functions", "response_format"],
     has_earlier_answer: |body| has_assistant_message(body, "messages"),
     bound_fields: &["max_completion_tokens", "max_tokens"],
+    // A provider that reads 0 as "no limit" would write an answer for which nothing is held.
+    bound_min: 1,
     later_field: Some("deferred"),
     stored_ids: |body| body.raw("audio").map(|_| &AUDIO_IDS),
     choices_fields: &["n"],

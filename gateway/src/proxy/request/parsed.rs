@@ -360,8 +360,12 @@ impl ParsedRequest {
 /// Refuses requests that the provider would refuse. Also refuses deferred requests that the gateway cannot track.
 fn check_answerable(form: Form, body: &Body, bound: Option<u64>) -> Result<(), ErrorAnswer> {
     let least = form.bound_min();
-    let fields = form.bound_fields();
-    if let (Some(bound), Some(field)) = (bound.filter(|bound| *bound < least), fields.first()) {
+    if let Some(bound) = bound.filter(|bound| *bound < least)
+        && let Some(field) = form
+            .bound_fields()
+            .iter()
+            .find(|field| body.read_whole(field).is_ok_and(|own| own == Some(bound)))
+    {
         return Err(ErrorAnswer::invalid(&format!("{field} is {bound}; it must be at least {least}")));
     }
     if let Some(field) = form.later_field()
