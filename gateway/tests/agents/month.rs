@@ -55,6 +55,7 @@ impl Company {
         with_tool["tools"] = json!([{"type": "code_execution_20250825", "name": "code_execution"}]);
         self.expect_answer("bo", "analysis", "/v1/messages", with_tool).await;
 
+        // Without a maximum, the long answers that these may write would cost more than a run's budget.
         for number in 0..2 * SLOTS {
             let body = json!({"model": CLAUDE, "input": format!("Task {number}"), "background": true, "max_output_tokens": 4_000,
                 "metadata": {"stand_in_tokens": 3_000, "stand_in_tokens_per_s": 1}});

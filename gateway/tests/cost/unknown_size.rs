@@ -158,17 +158,53 @@ async fn pictures_and_dry_runs_hold_their_estimate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn text_completions_hold_a_long_answer_but_get_no_maximum() {
-    let (world, gateways) = start(5).await;
-    let orders = json!({"stand_in_stall_after": 3});
-    let body =
-        json!({"model": "large", "prompt": "Hi", "max_tokens": null, "stream": true, "metadata": orders});
-    let mut running = Vec::new();
-    for _ in 0..6 {
-        running.push(gateways.send("POST", "/v1/completions", &[ACME, NO_WAIT], body.to_string()).await);
+async fn a_text_completion_gets_a_maximum_only_if_it_has_turned_the_short_default_off() {
+    for (maximum, added) in [(None, None), (Some(Value::Null), ADDED), (Some(json!(-1)), ADDED)] {
+        let (world, gateways) = start(5).await;
+        let orders = json!({"stand_in_stall_after": 3});
+        let mut body = json!({"model": "large", "prompt": "Hi", "stream": true, "metadata": orders});
+        if let Some(maximum) = maximum {
+            body["max_tokens"] = maximum;
+        }
+        let mut running = Vec::new();
+        for _ in 0..6 {
+            running.push(gateways.send("POST", "/v1/completions", &[ACME, NO_WAIT], body.to_string()).await);
+        }
+        assert_eq!(running[5].status(), 429);
+        assert_eq!(list_maxima(&world)[..3], [None, added, added]);
     }
-    assert_eq!(running[5].status(), 429);
-    assert_eq!(list_maxima(&world), [None; 5]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_chats_do_not_keep_a_linked_prompt_waiting() {
+    let world = World::new(&write_plan("", 1, "")).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let short = chat(
+        json!({"model": "large", "max_tokens": 500, "stream": true, "metadata": {"stand_in_stall_after": 3}}),
+    );
+    let _chat = gateway.begin("acme", &[], &short).await;
+
+    let content = json!([{"type": "file", "file": {"file_data": "https://files.internal/a.pdf"}}]);
+    let mut linked = short.clone();
+    linked["messages"] = json!([{"role": "user", "content": content}]);
+    let first = gateway.begin("acme", &[NO_WAIT], &linked).await;
+    assert_eq!(first.status(), 200);
+    assert_eq!(gateway.begin("acme", &[NO_WAIT], &linked).await.status(), 429);
+    assert_eq!(gateway.begin("acme", &[NO_WAIT], &short).await.status(), 200);
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_maximum_is_named_in_its_refusal() {
+    let world = World::new(&write_plan("    reservation_max: { tokens: 1000 }\n", 5, "")).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    for (maximum, wanted) in [(json!(30_000), "send max_tokens of at most 9"), (json!("30000"), "max_tokens")]
+    {
+        let body = chat(json!({"model": "large", "max_tokens": maximum}));
+        let refused = read(gateway.begin("acme", &[], &body).await).await;
+        assert!(refused.status == 400 && refused.text.contains(wanted), "{}", refused.text);
+        assert!(!refused.text.contains("column"), "{}", refused.text);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -122,7 +122,6 @@ pub(crate) use neighbours::{Breach, Ceiling, RowKind};
 pub(crate) use plans::calendars::MissingEpochBounds;
 pub(crate) use plans::generations::has_matching_scope;
 pub(crate) use plans::versions::Version;
-pub(crate) use reservations::budgets::BudgetTerms;
 pub(crate) use reservations::grant::Granted;
 pub(crate) use reservations::judge::{LineageRequest, amounts_at_full_rate, compute_tier, judge};
 pub(crate) use reservations::legs::NewLineages;

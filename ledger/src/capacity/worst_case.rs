@@ -26,6 +26,8 @@ pub struct BudgetHold {
     pub amounts: Amounts,
     /// Whether the gateway must add a maximum that keeps the request within `amounts`.
     pub needs_maximum: bool,
+    /// Whether the request runs unchanged although its worst case is more than `amounts`.
+    pub may_be_exceeded: bool,
 }
 
 impl BudgetHold {
@@ -34,9 +36,10 @@ impl BudgetHold {
         leg.epoch_start_ms.and(self.amounts.get(leg.unit))
     }
 
-    /// The hold with at most these amounts. `None` if that is no more than what is `reserved`.
+    /// The hold with at most these amounts. `None` if the request then runs like one of known size.
     pub(crate) fn lower_to(self, most: &Amounts, reserved: &Amounts) -> Option<BudgetHold> {
         let amounts = self.amounts.capped_at(most);
-        (amounts.capped_at(reserved) != amounts).then_some(BudgetHold { amounts, ..self })
+        (self.may_be_exceeded || amounts.capped_at(reserved) != amounts)
+            .then_some(BudgetHold { amounts, ..self })
     }
 }

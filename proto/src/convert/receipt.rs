@@ -54,7 +54,7 @@ convert! {
             estimate: decode_estimate(*estimated, correction)?,
         }
     }
-    BudgetHold <=> BudgetHold { amounts, needs_maximum }
+    BudgetHold <=> BudgetHold { amounts, needs_maximum, may_be_exceeded }
     Correction <=> Correction { at_ms, revision, actual, debt }
     LegReceipt <=> Leg { limit, level, unit, amount, generation, epoch_start_ms, epoch_end_ms }
     Rejection <=> Rejection {

@@ -168,6 +168,9 @@ pub struct BudgetHold {
     /// The gateway must add a maximum that keeps the request within these amounts.
     #[prost(bool, tag = "2")]
     pub needs_maximum: bool,
+    /// The request runs unchanged, although its worst case is more than these amounts.
+    #[prost(bool, tag = "3")]
+    pub may_be_exceeded: bool,
 }
 /// The correction of an estimated settlement.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -473,9 +473,11 @@ impl Random {
             by_gateway: self.flip(),
             reported: self.flip(),
             slots_returned: self.flip(),
-            budget_hold: self
-                .flip()
-                .then(|| BudgetHold { amounts: self.amounts(), needs_maximum: self.flip() }),
+            budget_hold: self.flip().then(|| BudgetHold {
+                amounts: self.amounts(),
+                needs_maximum: self.flip(),
+                may_be_exceeded: self.flip(),
+            }),
             settled_as_held: self.flip(),
             disputed: self.maybe(|random| Box::new(random.excess())),
         }

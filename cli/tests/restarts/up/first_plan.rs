@@ -75,6 +75,8 @@ fn an_own_model_is_refused_until_it_has_a_price_and_then_pays_that() {
             (reply.status == 200 && reply.header("x-holdfast-cost") == cost).then_some(()).ok_or(reply.body)
         });
     }
+    let of_codex = json!({"model": "qwen3-32b", "input": "Hello", "tools": [{"type": "web_search"}]});
+    assert_eq!(home.post("/v1/responses", &key, &of_codex).status, 200);
 }
 
 #[test]

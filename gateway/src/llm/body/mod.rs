@@ -159,7 +159,11 @@ impl Body {
     /// # Errors
     /// If the field has another type.
     pub fn read<T: DeserializeOwned>(&self, field: &'static str) -> Result<Option<T>, BodyError> {
-        let wrong = |error: serde_json::Error| BodyError::Field { field, problem: error.to_string() };
+        let wrong = |error: serde_json::Error| {
+            // The position counts from the start of the field, so it would mislead.
+            let position = format!(" at line {} column {}", error.line(), error.column());
+            BodyError::Field { field, problem: error.to_string().trim_end_matches(&position).to_owned() }
+        };
         self.raw(field).map(|text| serde_json::from_str(text).map_err(wrong)).transpose()
     }
 
@@ -175,6 +179,11 @@ impl Body {
                 Err(BodyError::Field { field, problem: "must be an object with a few options".to_owned() })
             }
         }
+    }
+
+    /// Whether the body has a field, even if it is `null`.
+    pub(crate) fn has(&self, field: &str) -> bool {
+        self.0.get(field).is_some()
     }
 
     /// The text of a field, in the memory of the body; `None` if it is absent or `null`.

@@ -63,7 +63,19 @@ pub(super) fn explain_refusal(
     let GroupRequest { request, parsed, price, .. } = group_request;
     let price = price.as_deref();
     let policy = services.admission.policy();
-    let Refusal::Limit(failure) = refusal else { return ErrorAnswer::from_refusal(refusal, request, policy) };
+    let Refusal::Limit(failure) = refusal else {
+        let exceeded_max = policy
+            .as_ref()
+            .and_then(|policy| Some(policy.route_for(request)?.reservation_max))
+            .filter(|most| {
+                matches!(refusal, Refusal::Invalid(_)) && request.amounts.capped_at(most) != request.amounts
+            });
+        let error = ErrorAnswer::from_refusal(refusal, request, policy);
+        return match exceeded_max {
+            Some(most) => error.with_help(&parsed.size_help(most, price)),
+            None => error,
+        };
+    };
     let help_of_rate = match (&failure.facts.rejection, &policy, rate_amount) {
         (Some(rejection), Some(policy), Some(amount)) => rate_help(rejection, policy, amount),
         _ => None,

@@ -103,6 +103,6 @@ impl RoutedRequest {
 
     /// A maximum must not replace an API's own short default, because answers would become longer.
     fn may_add_maximum(&self, parsed: &ParsedRequest) -> bool {
-        takes_bound(self.incoming.head.uri.path()) && !parsed.form.spec().has_default_bound
+        takes_bound(self.incoming.head.uri.path()) && !parsed.has_default_bound
     }
 }

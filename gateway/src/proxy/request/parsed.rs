@@ -34,6 +34,8 @@ pub(crate) struct ParsedRequest {
     pub(crate) estimate: Estimate,
     /// Whether the caller limits its completion.
     pub(crate) is_bounded: bool,
+    /// Whether the caller leaves the length to the API's own short default.
+    pub(crate) has_default_bound: bool,
     /// Whether the completion has a limit after the gateway has shortened or degraded the request.
     pub(crate) is_bounded_after_change: bool,
     /// The maximum of each completion that the gateway adds because a budget is crowded. The estimate does not follow it.
@@ -71,6 +73,7 @@ impl ParsedRequest {
             is_background: false,
             estimate: Estimate::default(),
             is_bounded: false,
+            has_default_bound: false,
             is_bounded_after_change: false,
             added_maximum: None,
             linked: LinkedPrompt::Nothing,
@@ -109,6 +112,8 @@ impl ParsedRequest {
         let model = model.map_err(|error| ErrorAnswer::invalid(&format!("model {error}")))?;
         let streams = body.read("stream")?.unwrap_or(false);
         let is_background = form.spec().is_stored && body.read("background")?.unwrap_or(false);
+        let has_default_bound =
+            form.spec().has_default_bound && !form.bound_fields().iter().any(|field| body.has(field));
         // For Ollama and llama.cpp, -1 means no limit. Other providers would refuse it.
         if !form.spec().needs_bound {
             for field in form.bound_fields() {
@@ -142,6 +147,7 @@ impl ParsedRequest {
             is_background,
             estimate,
             is_bounded: bound.is_some(),
+            has_default_bound,
             is_bounded_after_change: false,
             added_maximum: None,
             linked: LinkedPrompt::Nothing,

@@ -194,6 +194,7 @@ impl Book {
     ) -> CommandOutcome {
         let at_ms = self.header.clock_ms;
         let revision = self.header.revision;
+        self.derived.sums.remove_reservation(row);
         // An ended reservation is kept for long, and without this it can be packed.
         if row.budget_hold().is_some() {
             row.extras_mut().budget_hold = None;
@@ -214,7 +215,6 @@ impl Book {
             self.unindex_unknown(row);
         }
         self.cancel_reservation_timer(row_index, row);
-        self.derived.sums.remove_reservation(row);
         self.derived.tally.decrement(row.state);
         self.derived.tally.increment(state);
         row.state = state;

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use crate::answer::{Refusal, State, Tier};
 use crate::apply::request_checks::{check_form, check_gateway_options, no_plan_refusal};
 use crate::book::plans::generations::resolve_amount_source;
-use crate::book::{
-    Book, BudgetTerms, IdRow, LineageRequest, Path, amounts_at_full_rate, cut_rate_tokens, judge,
-};
+use crate::book::{Book, IdRow, LineageRequest, Path, amounts_at_full_rate, cut_rate_tokens, judge};
 use crate::capacity::ReserveOptions;
 use crate::command::{Command, Request, Reserve, Sender};
 use crate::labels::{ExplainedLimit, Explanation, LineageId, SentLabels};
@@ -155,8 +153,12 @@ impl Book {
         if let Some(worst_case) = &sent.options.worst_case {
             let without_rates = projected.iter().filter(|balance| !balance.is_rate_leg);
             let route = &plan.routes[path.route];
-            let terms =
-                BudgetTerms::new(request, worst_case, route, without_rates.map(ProjectedLineage::to_request));
+            let terms = self.compute_budget_terms(
+                request,
+                worst_case,
+                route,
+                without_rates.map(ProjectedLineage::to_request),
+            );
             for balance in projected.iter_mut().filter(|balance| !balance.is_rate_leg) {
                 balance.amount = terms.amount_to_fit(&balance.to_request());
             }

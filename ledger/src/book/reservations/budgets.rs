@@ -5,12 +5,13 @@
 //! - A request holds its worst case, but at most half of any budget's *unspent* amount: what is available or held. The other half
 //!   stays for other requests.
 //! - It may run unchanged if, on each budget, it is alone or all holds stay within that half. Otherwise it gets a maximum, and holds that.
-//! - A prompt cannot be cut. If the longest prompt costs more than a budget has unspent, the request runs only alone on that budget.
+//! - A prompt cannot be cut. If the longest prompt costs more than a budget has available, the request runs unchanged and holds half of
+//!   that. It waits only while another request on that budget may exceed its hold. So small requests cannot keep it waiting for ever.
 //!
 //! So on each budget, at most one running request can use more than it holds.
 
 use crate::book::reservations::judge::max_single_amount;
-use crate::book::{LineageRequest, amounts_at_full_rate};
+use crate::book::{Book, LineageRequest, amounts_at_full_rate};
 use crate::capacity::{BudgetHold, WorstCase};
 use crate::command::Request;
 use crate::exact::Exact;
@@ -36,6 +37,10 @@ impl LineageRequest<'_> {
         self.lineage.current.columns.available.plus(self.held()).min(max_single_amount(self.lineage))
     }
 
+    fn available(&self) -> u64 {
+        saturate(self.lineage.current.columns.available.min(self.unspent()))
+    }
+
     fn is_finite_budget(&self) -> bool {
         self.lineage.is_budget() && !self.lineage.is_unlimited()
     }
@@ -46,13 +51,14 @@ pub(crate) struct BudgetTerms {
     /// What is reserved: the estimate, or less if a limit can never give that.
     pub(crate) granted: Amounts,
     hold: BudgetHold,
-    /// The worst case of the prompt.
-    prompt: Amounts,
+    /// The worst case of the prompt, if the request must wait until that fits.
+    awaited_prompt: Option<Amounts>,
 }
 
-impl BudgetTerms {
+impl Book {
     /// `balances`: those of the request's path, without its rate legs.
-    pub(crate) fn new<'a>(
+    pub(crate) fn compute_budget_terms<'a>(
+        &self,
         request: &Request,
         worst_case: &WorstCase,
         route: &Route,
@@ -84,9 +90,27 @@ impl BudgetTerms {
         let mut amounts = Amounts::NONE;
         for (unit, estimate) in granted.iter() {
             let of_unit = budgets.clone().filter(|budget| budget.lineage.unit == unit);
-            let Some(unspent) = of_unit.map(|budget| saturate(budget.unspent())).min() else { continue };
-            let least = prompt.get(unit).filter(|prompt| *prompt <= unspent).unwrap_or(estimate);
-            amounts.set(unit, uncapped.get(unit).map(|most| most.min(unspent / 2).max(least)));
+            let Some(unspent) = of_unit.clone().map(|budget| saturate(budget.unspent())).min() else {
+                continue;
+            };
+            let available = of_unit.map(|budget| budget.available()).fold(unspent, u64::min);
+            let amount = match prompt.get(unit).zip(uncapped.get(unit)) {
+                Some((prompt, most)) if prompt <= available || prompt == estimate => {
+                    most.min(unspent / 2).max(prompt)
+                }
+                _ => estimate.max(available / 2),
+            };
+            amounts.set(unit, Some(amount));
+        }
+        let covers = |amounts: Amounts, case: &Amounts| amounts.raised_to(case) == amounts;
+
+        if !covers(amounts, &prompt) {
+            let must_wait = budgets.clone().any(|budget| {
+                let wanted = prompt.get(budget.lineage.unit).unwrap_or(0).min(saturate(budget.unspent()));
+                wanted > budget.available() && self.has_hold_that_may_be_exceeded(budget.lineage)
+            });
+            let hold = BudgetHold { amounts, needs_maximum: false, may_be_exceeded: true };
+            return BudgetTerms { granted, hold, awaited_prompt: must_wait.then_some(prompt) };
         }
 
         // After a burst has ended, the first of its waiters is alone. It leaves room for the others, if a maximum makes any.
@@ -99,25 +123,35 @@ impl BudgetTerms {
         if is_crowded {
             amounts = amounts.capped_at(&capped);
         }
-        let needs_maximum = is_crowded && amounts.raised_to(&uncapped) != amounts;
-        BudgetTerms { granted, hold: BudgetHold { amounts, needs_maximum }, prompt }
+        let is_short = !covers(amounts, &uncapped);
+        let hold = BudgetHold {
+            amounts,
+            needs_maximum: is_short && is_crowded,
+            may_be_exceeded: is_short && !is_crowded,
+        };
+        BudgetTerms { granted, hold, awaited_prompt: None }
     }
 
+    fn has_hold_that_may_be_exceeded(&self, budget: &Lineage) -> bool {
+        let row_index = self.derived.find_lineage(&self.lineages, budget.key.as_ref().into());
+        row_index.is_some_and(|row_index| self.derived.sums.may_be_exceeded(row_index))
+    }
+}
+
+impl BudgetTerms {
     /// What must be available on a balance that is no rate leg. `None`: the request does not name its unit.
     pub(crate) fn amount_to_fit(&self, balance: &LineageRequest<'_>) -> Option<u64> {
         let unit = balance.lineage.unit;
         if !balance.is_finite_budget() {
             return self.granted.get(unit);
         }
-        // All that is unspent is available only if nobody else holds anything.
-        let unspent = saturate(balance.unspent());
-        let must_be_alone = self.prompt.get(unit)? > unspent;
-        self.hold.amounts.get(unit).map(|held| if must_be_alone { held.max(unspent) } else { held })
+        let awaited = self.awaited_prompt.and_then(|prompt| prompt.get(unit)).unwrap_or(0);
+        Some(self.hold.amounts.get(unit)?.max(awaited.min(saturate(balance.unspent()))))
     }
 
     /// `None` if the request runs like one of known size.
     pub(crate) fn to_hold(&self) -> Option<BudgetHold> {
         let is_larger = self.hold.amounts.capped_at(&self.granted) != self.hold.amounts;
-        (is_larger || self.hold.needs_maximum).then_some(self.hold)
+        (is_larger || self.hold.needs_maximum || self.hold.may_be_exceeded).then_some(self.hold)
     }
 }

@@ -1,9 +1,7 @@
 //! Decides how much of a request its lineages grant. `judge.rs` has the rules for one amount on one lineage.
 
 use crate::answer::{Refusal, Tier};
-use crate::book::{
-    Book, BudgetTerms, LineageRequest, NewLineages, Path, amounts_at_full_rate, cut_rate_tokens, judge,
-};
+use crate::book::{Book, LineageRequest, NewLineages, Path, amounts_at_full_rate, cut_rate_tokens, judge};
 use crate::capacity::{BudgetHold, ReserveOptions, WorstCase};
 use crate::command::Request;
 use crate::record::Lineage;
@@ -104,7 +102,7 @@ impl Book {
         let balances = balances.zip(is_rate_leg);
         let without_rates =
             balances.clone().filter(|(_, is_rate_leg)| !is_rate_leg).map(|(balance, _)| balance);
-        let terms = BudgetTerms::new(request, worst_case, route, without_rates);
+        let terms = self.compute_budget_terms(request, worst_case, route, without_rates);
 
         // A worst case is rare, so the tier follows the estimate.
         let least = request.amounts_least();

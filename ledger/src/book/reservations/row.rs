@@ -116,6 +116,15 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
         self.extras.as_ref()?.budget_hold.as_ref()
     }
 
+    /// The row indexes of the budgets on which it may use more than it holds.
+    pub(crate) fn list_budgets_it_may_exceed(&self) -> impl Iterator<Item = u32> {
+        let hold = self.budget_hold().filter(|hold| hold.may_be_exceeded && self.ended.is_none());
+        hold.into_iter().flat_map(|hold| {
+            let legs = self.hold.legs.iter().zip(&self.hold.indexed_legs);
+            legs.filter(|(leg, _)| hold.find_amount_on(leg).is_some()).map(|(_, indexed)| indexed.lineage)
+        })
+    }
+
     /// As [`BookReservation::legs`], without a list.
     pub(crate) fn each_leg(&self) -> impl ExactSizeIterator<Item = Leg> {
         let legs = self.hold.legs.iter().zip(&self.hold.indexed_legs);
@@ -414,8 +423,8 @@ fn write_extras(extras: &Extras, out: &mut RowBytes) {
         disputed,
         budget_hold,
     } = extras;
-    if let Some(BudgetHold { amounts, needs_maximum }) = budget_hold {
-        out.put_raw(&[BUDGET_HOLD, u8::from(*needs_maximum)]);
+    if let Some(BudgetHold { amounts, needs_maximum, may_be_exceeded }) = budget_hold {
+        out.put_raw(&[BUDGET_HOLD, u8::from(*needs_maximum), u8::from(*may_be_exceeded)]);
         write_amounts(amounts, out);
     }
     let marks = [*by_gateway, *reported, *slots_returned, *settled_as_held, disputed.is_some()];

@@ -3,14 +3,14 @@
 //! The *shape* of a lineage's key says which kinds of names the key has, such as tenant and model. Lineages with the
 //! same limit and shape share one sum, whose index is their *tag*.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::answer::State;
 use crate::book::store::index_hash::hash_more;
 use crate::book::{Book, BookReservation};
 use crate::exact::Exact;
-use crate::ids::LimitId;
+use crate::ids::{LimitId, ReservationId};
 use crate::labels::LineageId;
 use crate::query::{ViolatedRule, Violation};
 use crate::record::Lane;
@@ -80,6 +80,8 @@ pub(crate) struct Sums {
     limits: Vec<Option<LimitSums>>,
     /// For each limit, its key shapes with their indexes into `limits`.
     tags: BTreeMap<LimitId, Vec<(u64, u32)>>,
+    /// (row index of a budget, id) of the open reservations that may use more of that budget than they hold.
+    exceeding: BTreeSet<(u32, ReservationId)>,
 }
 
 /// The hash of which names a lineage is keyed by, and of its lane.
@@ -94,6 +96,9 @@ impl Sums {
         if row.needs_terms() {
             self.generations.entry(row.generation).or_default().add(row);
         }
+        for budget in row.list_budgets_it_may_exceed() {
+            self.exceeding.insert((budget, row.id));
+        }
     }
 
     pub(crate) fn remove_reservation(&mut self, row: &BookReservation) {
@@ -105,6 +110,14 @@ impl Sums {
                 self.generations.remove(&row.generation);
             }
         }
+        for budget in row.list_budgets_it_may_exceed() {
+            self.exceeding.remove(&(budget, row.id));
+        }
+    }
+
+    /// Whether an open reservation may use more than it holds on the budget with this row index.
+    pub(crate) fn may_be_exceeded(&self, budget: u32) -> bool {
+        self.exceeding.range((budget, ReservationId(0))..=(budget, ReservationId(u128::MAX))).next().is_some()
     }
 
     /// Adds a lineage and returns its tag.
@@ -169,7 +182,7 @@ impl Sums {
             let LimitSums { unit, lineages, reservations, held, .. } = of_limit(*tag)?;
             Some(((limit.clone(), *shape), (*unit, *lineages, *reservations, *held)))
         });
-        (limits.collect::<BTreeMap<_, _>>(), self.generations.clone())
+        (limits.collect::<BTreeMap<_, _>>(), self.generations.clone(), self.exceeding.clone())
     }
 
     /// The sums of every limit that has a lineage, each with its lineages' tag.

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::Path;
 
+use holdfast_client::admission::engine::policy::{ModelSettings, PriceList, resolve};
 use holdfast_gateway::review::Review;
 use holdfast_gateway::review::edit::with_entries;
 use holdfast_ledger::ids::ModelName;
+use holdfast_ledger::plan::PlanExtension;
 use holdfast_ledger::{Plan, Unit};
 use holdfast_proto::json;
 
@@ -61,6 +63,17 @@ pub async fn run(settings: &Settings, args: Set) -> Outcome {
     }
     for (key, tokens) in [("input_max", args.input_max), ("output_max", args.output_max)] {
         values.extend(tokens.map(|tokens| (key.to_owned(), tokens.to_string())));
+    }
+
+    // Codex offers a web search in each request, and a gateway refuses a tool without a price. One's own server has no such fee.
+    let is_own_model = target.plan.prices.as_ref().is_none_or(|book| {
+        let extension = PlanExtension::read(&target.plan, &target.document);
+        resolve(&PriceList::new(book, &extension), &ModelSettings::default(), args.model.as_str())
+            .price
+            .is_none()
+    });
+    if is_own_model {
+        values.insert("each".to_owned(), "{ web_search_requests: 0 }".to_owned());
     }
 
     let path = ["prices", "models", args.model.as_str()];
