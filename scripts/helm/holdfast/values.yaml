@@ -67,10 +67,10 @@ backups:
 
 # The secret with the files of `holdfast cert`; docs/operate/kubernetes.md says how to make it. It has ca.pem, node-1 and so on for each node,
 # gateway-pods, and admin-kubectl for commands in the pods: each as .pem and .key.
-# Empty: no TLS, and everybody who reaches a node may do everything. That is for trials.
+# Empty: no TLS, and nodes.config must set access.mode. See "A trial without TLS" in docs/operate/kubernetes.md.
 tls:
   secret: holdfast-certificates
-  # The list of revoked certificates in this secret: ca.crl. Empty: every certificate is accepted until its end.
+  # The list of revoked certificates in this secret, which must then exist. Empty: ca.crl, whenever the secret has it.
   crl: ""
   # The cluster that the certificates name, if that is not `cluster`: after a restore.
   cluster: ""
@@ -89,8 +89,7 @@ gateway:
   # it can still admit requests. That helps if only one gateway is cut off, but without a quorum callers get "connection refused".
   readyDuringOutage: true
   # Keys of docs/reference/gateway-configuration.md, as TOML. The chart sets listen, name, endpoints and data_dir. The pods' grace period follows
-  # requests.not_ready_ms and requests.drain_ms, so set them here and not in the secret. `helm install` gives some keys other defaults,
-  # such as access.mode = "closed": see "Gateway settings" in docs/operate/kubernetes.md.
+  # requests.not_ready_ms and requests.drain_ms, so set them here and not in the secret.
   config: |
     requests.drain_ms = 300_000
 

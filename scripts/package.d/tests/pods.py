@@ -42,6 +42,22 @@ def section(title):
     return yaml.safe_load(values[1]) if values else {}, re.findall(r"^\$ (.*)$", text, re.MULTILINE)
 
 
+def secret_files(volume, secrets):
+    """The files in a volume of secrets. A KeyError means that the pod would not start."""
+    if "secret" in volume:
+        sources = [volume["secret"] | {"name": volume["secret"]["secretName"]}]
+    else:
+        sources = [source["secret"] for source in volume["projected"]["sources"]]
+    files = {}
+    for source in sources:
+        secret = secrets[source["name"]]
+        for item in source.get("items", [{"key": key, "path": key} for key in secret]):
+            assert item["path"] not in files, "Kubernetes refuses a path that two sources have"
+            if item["key"] in secret or not source.get("optional"):
+                files[item["path"]] = secret[item["key"]]
+    return files
+
+
 class Release:
     """The objects of one release, its running pods and its claims."""
 
@@ -70,12 +86,6 @@ class Release:
         self.pods[name] = Pod(self, owner or self.objects["StatefulSet", name.rpartition("-")[0]], name)
         return self.pods[name]
 
-    def resolve(self, variable, pod):
-        """The value of an entry in a container's `env`."""
-        if source := variable.get("valueFrom", {}).get("configMapKeyRef"):
-            return self.objects["ConfigMap", source["name"]]["data"][source["key"]]
-        return variable.get("value", pod)
-
     def volume(self, volume, folder, group):
         """The folder of a volume. Only a claim has anything from an earlier pod."""
         files, mode = {}, 0o644
@@ -83,10 +93,8 @@ class Release:
             folder = self.claim(volume["persistentVolumeClaim"]["claimName"])
         elif "configMap" in volume:
             files = self.objects["ConfigMap", volume["configMap"]["name"]]["data"]
-        elif "secret" in volume:
-            secret = volume["secret"]
-            files, mode = self.secrets[secret["secretName"]], secret["defaultMode"]
-            files = {item["path"]: files[item["key"]] for item in secret.get("items", [{"key": name, "path": name} for name in files])}
+        elif source := volume.get("secret") or volume.get("projected"):
+            files, mode = secret_files(volume, self.secrets), source["defaultMode"]
         folder.mkdir(exist_ok=True)
         os.chown(folder, group, group)
         for name, text in files.items():
@@ -120,7 +128,7 @@ class Pod:
                 mount("-o", "remount,bind,ro", f"{root}{mounted['mountPath']}")
         self.place = Place(root, security["runAsUser"], "/var/lib/holdfast", release.variables)
         self.variables = PATIENT | {"HOLDFAST_LOG_LEVEL": "info"}
-        self.variables |= {variable["name"]: release.resolve(variable, name) for variable in self.container.get("env", [])}
+        self.variables |= {variable["name"]: variable.get("value", name) for variable in self.container.get("env", [])}
         self.ports = {port["name"]: port["containerPort"] for port in self.container.get("ports", [])}
         if "peer" in self.ports:
             listen = [word for key, port in self.ports.items() for word in ("--set", f"{key}.listen={self.address}:{port}")]

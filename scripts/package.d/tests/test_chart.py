@@ -18,7 +18,7 @@ import kubernetes_validate
 import test_upgrade
 import yaml
 from place import answers, scratch, wait_for
-from pods import ADDRESSES, CHART, PROGRAM, Release, merged, render, section
+from pods import ADDRESSES, CHART, PROGRAM, Release, merged, render, secret_files, section
 from test_image import unpack, variables
 
 ACCEPTED_PLAN = ("ConfigMap", "holdfast-accepted-plan")
@@ -36,6 +36,39 @@ SCHEDULING = {
     "affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]}},
     "priorityClassName": "high",
 }
+TRIAL = section("A trial without TLS")[0]
+
+# All that the chart sets, and why. A setting that is better for everybody belongs in the program's defaults, not here.
+NODE_SETTINGS = {
+    "cluster_id": "the value `cluster`",
+    "node_id": "each pod has its own",
+    "members": "the pods' names",
+    "data_dir": "the pod's volume",
+    **{f"{port}.listen": "other pods must reach it" for port in ("client", "peer", "http")},
+    **{f"{port}.advertise": "a pod keeps its name, but not its address" for port in ("client", "peer", "http")},
+    **{f"tls.{file}": "a file of the secret" for file in ("ca", "cert", "key")},
+    "access.mode": "a node that listens beyond loopback has no default",
+    "HOLDFAST_ACCESS_WATCHED_CERT": "the admin's certificate in the secret ends first",
+    "POD_NAME": "selects the pod's file",
+    **{f"HOLDFAST_{name}": "for commands in the pod" for name in ("ENDPOINTS", "CACERT", "CERT")},
+}
+GATEWAY_SETTINGS = {
+    "HOLDFAST_GATEWAY_NAME": "each pod has its own",
+    "HOLDFAST_GATEWAY_LISTEN": "other pods must reach it",
+    "HOLDFAST_GATEWAY_DATA_DIR": "the pod's volume",
+    "HOLDFAST_GATEWAY_ENDPOINTS": "the nodes' names",
+    **{f"HOLDFAST_GATEWAY_LEDGER_{file}": "a file of the secret" for file in ("CA", "CERT", "KEY")},
+    **{f"HOLDFAST_GATEWAY_TLS_{key}": "`doctor` proves its role with a certificate" for key in ("MODE", "CA", "CERT", "KEY")},
+    "requests.drain_ms": "other pods serve meanwhile, so an update can wait for long streams",
+    "upstreams": "an example, which the user replaces",
+}
+# Values, and what each adds for a node and for a gateway.
+SETTINGS_OF_VALUES = (
+    ({}, [], []),
+    ({"tls": {"crl": "ours.crl"}}, ["tls.crl"], ["HOLDFAST_GATEWAY_LEDGER_CRL", "HOLDFAST_GATEWAY_TLS_CRL"]),
+    ({"tls": {"cluster": "earlier"}}, ["cluster_in_certificates"], []),
+    ({"backups": {"volume": {"emptyDir": {}}}}, ["HOLDFAST_BACKUP_DIR"], []),
+)
 
 
 def run(made):
@@ -45,6 +78,9 @@ def run(made):
     check_values()
     check_extras()
     check_refusals()
+    check_access()
+    check_revocation_lists()
+    check_settings()
     check_defaults()
     check_identities()
     check_notes()
@@ -77,7 +113,7 @@ def checked(values):
 
 
 def check_values():
-    checked({"tls": {"secret": ""}, "gateway": {"certificate": "callers"}, "image": {"pullSecrets": [{"name": "registry"}]}})
+    checked(TRIAL | {"gateway": {"certificate": "callers"}, "image": {"pullSecrets": [{"name": "registry"}]}})
     assert ("StatefulSet", "holdfast-gateway") not in render({"gateway": {"replicas": 0}})
 
     zones = {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}
@@ -92,6 +128,8 @@ def check_values():
         assert pod["topologySpreadConstraints"] == [zones | {"labelSelector": spec["selector"]}]
         assert metadata["labels"] == spec["selector"]["matchLabels"] | {"team": "a"} and metadata["annotations"]["mesh"] == "off"
 
+    # A node stops within 10 s, and its last backup takes at most 20 s more.
+    assert objects[test_upgrade.NODES]["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] > 10 + 20
     for config, seconds in (
         ("", 60),
         ("requests.drain_ms = 600_000", 630),
@@ -146,17 +184,85 @@ def check_refusals():
         ({"gateway": {"serviceAccount": {"nmae": "ours"}}}, "takes only the keys"),
         ({"gateway": {"serviceAccount": "ours"}}, "takes only the keys"),
     ):
-        try:
-            render(values)
-        except helm_python.HelmError as error:
-            assert words in str(error), error
-        else:
-            raise AssertionError(f"{values} are accepted")
+        assert_refused(values, words)
+
+
+def assert_refused(values, words):
+    try:
+        render(values)
+    except helm_python.HelmError as error:
+        assert words in str(error), error
+    else:
+        raise AssertionError(f"{values} are accepted")
+
+
+def check_access():
+    """Without TLS, the user must choose the nodes' access."""
+    no_tls, variable = {"tls": {"secret": ""}}, {"name": "HOLDFAST_ACCESS_MODE", "value": "open"}
+    for values in (
+        {},
+        {"preflight": False},
+        {"nodes": {"config": '# access.mode = "open"\naccess.lower_case_users = true'}},
+        {"nodes": {"config": '[raft]\naccess.mode = "open"'}},
+        {"nodes": {"extraEnv": [{"name": "HOLDFAST_LOG_LEVEL", "value": "debug"}]}},
+        {"gateway": {"config": 'access.mode = "open"', "extraEnv": [variable]}},
+    ):
+        assert_refused(no_tls | values, f"nodes.config: {TRIAL['nodes']['config'].strip()}")
+    for config, mode in (
+        ('access.mode = "open"', "open"),
+        ('[access]\nmode = "closed"\npeers_without_tls = true', "closed"),
+        ('access = { lower_case_users = true, mode = "open" }', "open"),
+    ):
+        assert read_file(no_tls | {"nodes": {"config": config}}, "nodes", "holdfast-0.toml")["access"]["mode"] == mode
+    assert variable["name"] in read_variables(no_tls | {"nodes": {"extraEnv": [variable]}}, test_upgrade.NODES)
+    assert read_file({}, "nodes", "holdfast-0.toml")["access"]["mode"] == "closed"
+
+
+def check_revocation_lists():
+    """Each pod and job gets the secret's list beside ca.pem. It needs one only if `tls.crl` names it."""
+    needed = ["ca.pem", "gateway-pods.pem", "gateway-pods.key"]
+    for crl, lists in (("", []), (None, ["ca.crl"]), ("", ["ca.crl"]), ("ca.crl", ["ca.crl"]), ("ours.crl", ["ours.crl"])):
+        secrets = {"holdfast-certificates": {key: key for key in [*needed, *lists, "node-1.key"]}}
+        objects = checked({"tls": {"crl": crl}})
+        templates = [document["spec"]["template"] for (kind, _), document in objects.items() if kind in ("StatefulSet", "Job")]
+        assert len(templates) == 5
+        for template in templates:
+            (volume,) = (volume for volume in template["spec"]["volumes"] if volume["name"] == "tls")
+            others = [] if template["metadata"]["labels"]["app.kubernetes.io/component"].endswith("gateway") else ["node-1.key"]
+            assert secret_files(volume, secrets) == {key: key for key in needed + lists + others}, (crl, template["metadata"])
+
+    values, path = {"tls": {"crl": "ours.crl"}}, "/etc/holdfast/tls/ours.crl"
+    variables = read_variables(values, test_upgrade.STATEFUL_SET)
+    assert variables["HOLDFAST_GATEWAY_LEDGER_CRL"] == variables["HOLDFAST_GATEWAY_TLS_CRL"] == path
+    assert read_file(values, "nodes", "holdfast-0.toml")["tls"]["crl"] == path
+
+
+def check_settings():
+    """The chart sets nothing without a reason."""
+    for values, of_node, of_gateway in SETTINGS_OF_VALUES:
+        for owner, file, listed in (
+            (test_upgrade.NODES, ("nodes", "holdfast-0.toml"), {*NODE_SETTINGS, *of_node}),
+            (test_upgrade.STATEFUL_SET, ("gateway", "gateway.toml"), {*GATEWAY_SETTINGS, *of_gateway}),
+        ):
+            found = {*read_variables(values, owner), *dotted_keys(read_file(values, *file))}
+            assert found == listed, f"with {values}, {owner[1]} gets {found - listed} without a reason, and lacks {listed - found}"
+    # No variables come from a source that this test cannot see, except the user's secret.
+    objects = render({"gateway": {"secret": ""}})
+    assert not any("envFrom" in str(objects[owner]) for owner in (test_upgrade.NODES, test_upgrade.STATEFUL_SET))
+
+
+def dotted_keys(table):
+    for key, value in table.items():
+        yield from (f"{key}.{inner}" for inner in dotted_keys(value)) if isinstance(value, dict) else [key]
+
+
+def read_file(values, component, name):
+    return tomllib.loads(render(values)["ConfigMap", f"holdfast-{component}"]["data"][name])
 
 
 def read_variables(values, owner):
     (container,) = render(values)[owner]["spec"]["template"]["spec"]["containers"]
-    return [variable["name"] for variable in container["env"]]
+    return {variable["name"]: variable.get("value") for variable in container["env"]}
 
 
 def check_defaults():
@@ -166,33 +272,22 @@ def check_defaults():
     config = tomllib.loads(files["holdfast-0.toml"])
     assert config["tls"]["mode"] == "optional" and [member["id"] for member in config["members"]] == [10_000_000, 102, 3, 4, 5]
 
-    mode = "HOLDFAST_GATEWAY_ACCESS_MODE"
-    for gateway, count in (
-        ({"config": '# access.mode = "open"\n[tls]\nmode = "optional"'}, 1),
-        ({"config": 'access.mode = "open"'}, 0),
-        ({"config": '[access]\nmode = "open"'}, 0),
-        ({"config": 'access = { lower_case_users = true, mode = "open" }'}, 0),
-        ({"extraEnv": [{"name": mode, "value": "open"}]}, 1),
+    for gateway, has_own_tls in (
+        ({"config": '# tls.cert = "a"\n[access]\nmode = "open"'}, False),
+        ({"config": 'tls.cert = "a"'}, True),
+        ({"config": '[tls]\ncert = "a"'}, True),
+        ({"config": 'tls = { key = "b", cert = "a" }'}, True),
+        ({"extraEnv": [{"name": "HOLDFAST_GATEWAY_TLS_CERT", "value": "a"}]}, True),
+        ({"certificate": "callers"}, True),
     ):
-        assert read_variables({"gateway": gateway}, test_upgrade.STATEFUL_SET).count(mode) == count, gateway
+        assert ("HOLDFAST_GATEWAY_TLS_MODE" in read_variables({"gateway": gateway}, test_upgrade.STATEFUL_SET)) != has_own_tls, gateway
 
     for image, is_recent in (({"tag": "v0.7.0-ours"}, False), ({"tag": "ours", "version": "0.7.0"}, False), ({"tag": "0.10.1"}, True)):
         values = {"image": image, "preflight": False}
-        assert mode in read_variables(values, test_upgrade.STATEFUL_SET)
         assert ("HOLDFAST_GATEWAY_TLS_MODE" in read_variables(values, test_upgrade.STATEFUL_SET)) == is_recent
         assert ("HOLDFAST_ACCESS_WATCHED_CERT" in read_variables(values, test_upgrade.NODES)) == is_recent
         assert any(kind == "Job" for kind, _ in render(values)) == is_recent
     assert not any(kind == "Job" for kind, _ in render({"plan": False, "preflight": False}))
-
-
-def install_defaults():
-    """The gateway settings that only `helm install` creates. They must fit the first plan."""
-    with test_upgrade.helm_and_cluster() as (helm, cluster):
-        helm.install(CHART, "holdfast", {"preflight": False}, wait="hookOnly")
-        defaults = cluster.objects[test_upgrade.DEFAULTS]
-    guesses = set(re.findall(r"claude-[a-z]+-\*", pathlib.Path("cli/plans/up.yaml").read_text()))
-    assert set(defaults["data"]["requests.guessed_prices"].split(",")) == guesses
-    return {test_upgrade.DEFAULTS: defaults}
 
 
 def check_identities():
@@ -230,6 +325,7 @@ def render_notes(values):
 
 def check_notes():
     assert "keeps the active plan" in render_notes({}) and "keeps the active plan" not in render_notes({"plan": PLAN})
+    assert "--tenant acme --forward-only" in render_notes({})
     assert "is not published" in render_notes({"plan": PLAN, "preflight": False})
     # Helm adds all of values.yaml, so the chart must know each of its keys.
     assert "WARNING" not in render_notes({"plan": PLAN, "global": {"a": 1}, "enabled": True, "x-pods": SCHEDULING, "nodes": SCHEDULING})
@@ -308,7 +404,12 @@ def play(made, place):
     release = Release(place, image, place / "certificates", variables(settings))
     release.secrets["holdfast-certificates"] = certificates(release.folder, image)
     values = section("Install")[0] | section("Metrics")[0] | {"plan": PLAN, "gateway": {"replicas": 1, "config": CONFIG}}
-    release.objects = checked(values) | install_defaults()
+    release.objects = checked(TRIAL | {"gateway": {"config": CONFIG}})
+    for (kind, name), document in release.objects.items():
+        if kind == "Job" and "-check-" in name:
+            release.run_job(document)
+
+    release.objects = checked(values)
     pods = release.pods
     for name in ADDRESSES:
         release.start(name)
@@ -317,7 +418,7 @@ def play(made, place):
             release.run_job(document)
     for pod in pods.values():
         pod.wait_for_probe("readinessProbe")
-    key = pods["holdfast-0"].ask("key", "create", "app", "--tenant", "acme").strip()
+    key = pods["holdfast-0"].ask("key", "create", "app", "--tenant", "acme", "--forward-only").strip()
     stand_in = pods[GATEWAY].place.start([PROGRAM, "stand-in"], stderr=subprocess.DEVNULL)
     wait_for(lambda: answers(f"{STAND_IN}/v1/models"), "the stand-in listens")
 
@@ -333,11 +434,12 @@ def play(made, place):
 
 
 def certificates(folder, image):
-    """The files of the secret that the page makes."""
-    commands = [command for command in section("Install")[1] if "holdfast cert " in command]
-    script = f'holdfast() {{ {image}{PROGRAM} "$@"; }}\n' + "\n".join(commands)
-    subprocess.run(["bash", "-ec", script], check=True, cwd=folder, stdout=subprocess.DEVNULL)
-    return {file.name: file.read_text() for file in folder.iterdir() if file.name not in ("ca.key", "issued.pem")}
+    """The files of the secret that the page makes, with one revoked certificate."""
+    *making, storing = (command for command in section("Install")[1] if "holdfast cert " in command or "holdfast-certificates" in command)
+    revoking = ["holdfast cert person lost --role admin", "holdfast cert revoke admin-lost.pem"]
+    script = [f'holdfast() {{ {image}{PROGRAM} "$@" >/dev/null; }}', 'kubectl() { echo "$@"; }', *making, *revoking, storing]
+    words = subprocess.check_output(["bash", "-ec", "\n".join(script)], cwd=folder, text=True)
+    return {name: (folder / name).read_text() for name in re.findall(r"--from-file=(\S+)", words)}
 
 
 def post(gateway, key, body):
@@ -389,4 +491,9 @@ def scrape(release):
             connection.request("GET", "/metrics", headers=headers)
             answer = connection.getresponse()
             expected = b"holdfast_gateway_" if name == GATEWAY else b'holdfast_certificate_expires_seconds{certificate="admin"}'
-            assert answer.status == status and (status != 200 or expected in answer.read()), (name, answer.status)
+            assert answer.status == status, (name, answer.status)
+            if status == 200:
+                metrics = answer.read()
+                assert expected in metrics, name
+                revoked = re.findall(rb"^holdfast_\w*certificates_revoked\S* (\S+)", metrics, re.MULTILINE)
+                assert set(map(float, revoked)) == {1}, f"{name} has not read ca.crl: {revoked}"

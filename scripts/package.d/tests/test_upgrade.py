@@ -15,7 +15,6 @@ from pods import CHART, merged, render, section, with_flags
 
 GATEWAY = "holdfast-gateway"
 DEPLOYMENT, STATEFUL_SET = ("Deployment", GATEWAY), ("StatefulSet", GATEWAY)
-DEFAULTS = ("ConfigMap", "holdfast-gateway-defaults")
 
 
 def released_charts(folder):
@@ -43,7 +42,7 @@ def run():
                     upgrade(f"from {version} with {options}", cluster, helm, chart, options)
             with helm_and_cluster() as (helm, cluster):
                 repair_a_node(Installed(helm, cluster, chart))
-    for test in (upgrade_with_nodes_down, grow_volumes, keep_running_nodes_as_they_are, keep_gateway_defaults, change_the_plan):
+    for test in (upgrade_with_nodes_down, grow_volumes, keep_running_nodes_as_they_are, compare_with_rendering, change_the_plan):
         with helm_and_cluster() as (helm, cluster):
             test(Installed(helm, cluster, CHART))
     # Without a cluster to ask, the value decides.
@@ -63,7 +62,6 @@ def upgrade(what, cluster, helm, chart, options):
     cluster.settle()
     assert cluster.serving(GATEWAY) == 3, what
     had_deployment = DEPLOYMENT in cluster.objects
-    defaults = copy.deepcopy(cluster.objects.get(DEFAULTS, {}).get("data"))
 
     step()
     if had_deployment:
@@ -75,8 +73,6 @@ def upgrade(what, cluster, helm, chart, options):
     cluster.settle()
     step()
     assert DEPLOYMENT not in cluster.objects and cluster.serving(GATEWAY) == 3, what
-    assert (DEFAULTS in cluster.objects) == bool(defaults), f"{what}: open gateways stay open, and closed ones closed"
-    assert cluster.objects.get(DEFAULTS, {}).get("data") == defaults, what
 
 
 class Installed:
@@ -177,21 +173,24 @@ def keep_running_nodes_as_they_are(release):
     release.refuses({"tls": {"secret": ""}}, "turn TLS on or off")
 
 
-def keep_gateway_defaults(release):
-    objects = release.cluster.objects
-    release.upgrade({})
-    assert objects[DEFAULTS]["data"]["access.mode"] == "closed"
-    assert objects[STATEFUL_SET]["spec"]["podManagementPolicy"] == "OrderedReady"
-    release.refuses({"gateway": {"podManagementPolicy": "Parallel"}}, "--cascade=orphan")
-    # A tool that only renders the chart neither closes nor opens gateways.
-    rendered = render({})
-    assert DEFAULTS not in rendered and rendered[STATEFUL_SET]["spec"]["template"] == objects[STATEFUL_SET]["spec"]["template"]
+def compare_with_rendering(release):
+    """A tool that only renders the chart gives the gateways the same settings. Only their policy differs."""
+    objects, rendered = release.cluster.objects, render({})
+    for _ in ("installed", "upgraded"):
+        assert rendered[STATEFUL_SET]["spec"]["template"] == objects[STATEFUL_SET]["spec"]["template"]
+        assert rendered["ConfigMap", GATEWAY]["data"] == objects["ConfigMap", GATEWAY]["data"]
+        assert objects[STATEFUL_SET]["spec"]["podManagementPolicy"] == "OrderedReady"
+        release.upgrade({})
     assert rendered[STATEFUL_SET]["spec"]["podManagementPolicy"] == "Parallel"
+    release.refuses({"gateway": {"podManagementPolicy": "Parallel"}}, "--cascade=orphan")
+
     # The chart's variables would override those of a secret.
-    assert "HOLDFAST_GATEWAY_TLS_" in str(objects[STATEFUL_SET])
     objects["Secret", "own"] = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "own"}, "data": {"TLS_CERT": ""}}
-    release.upgrade({"gateway": {"extraEnvFrom": [{"prefix": "HOLDFAST_GATEWAY_", "secretRef": {"name": "own"}}]}})
-    assert "HOLDFAST_GATEWAY_TLS_" not in str(objects[STATEFUL_SET])
+    imported = {"extraEnvFrom": [{"prefix": "HOLDFAST_GATEWAY_", "secretRef": {"name": "own"}}]}
+    release.refuses({"gateway": imported}, "Secret own sets HOLDFAST_GATEWAY_TLS_CERT", "gateway.extraEnv")
+    moved = {"name": "HOLDFAST_GATEWAY_TLS_CERT", "valueFrom": {"secretKeyRef": {"name": "own", "key": "TLS_CERT"}}}
+    release.upgrade({"gateway": imported | {"extraEnv": [moved]}})
+    assert "HOLDFAST_GATEWAY_TLS_MODE" not in str(objects[STATEFUL_SET])
 
 
 def change_the_plan(release):

@@ -16,7 +16,7 @@ NAMESPACE = "guards"
 FOLDER = HOME / NAMESPACE
 PAGE = "docs/operate/kubernetes.md"
 CHART = "scripts/helm/holdfast"
-# The chart of 0.7.0, the last with open gateways and the policy Parallel.
+# The chart of 0.7.0, the last with the policy Parallel.
 EARLIER_COMMIT = "6e76e52"
 UPGRADE = ("upgrade", "holdfast", CHART, "--values=values.yaml")
 GATEWAYS = "statefulset/holdfast-gateway"
@@ -111,7 +111,7 @@ def prepare_namespace() -> None:
             type_command(line.replace(".default.", f".{NAMESPACE}."))
 
 
-def an_upgrade_of_an_earlier_chart_keeps_the_plan_and_open_gateways() -> None:
+def an_upgrade_of_an_earlier_chart_keeps_the_plan_and_closes_the_gateways() -> None:
     prepare_namespace()
     git = ("git", "-c", f"safe.directory={REPOSITORY}", "-C", REPOSITORY)
     run(*git, "archive", "--prefix=holdfast/", "--output", FOLDER / "earlier.tgz", f"{EARLIER_COMMIT}:{CHART}")
@@ -124,7 +124,7 @@ def an_upgrade_of_an_earlier_chart_keeps_the_plan_and_open_gateways() -> None:
         wait_until_the_last_old_gateway_stops()
         assert_refused("--set=gateway.podLabels.update=second", "the only ready gateway")
         helm(*UPGRADE, "--wait", "--wait-for-jobs", "--timeout=9m")
-    assert callers.fetch(f"{find_gateways()}/metrics").status == 200
+    assert callers.fetch(f"{find_gateways()}/metrics").status == 401
     assert_plan(1000)
 
 
@@ -219,7 +219,7 @@ def a_rollback_to_another_plan_fails_until_it_is_published() -> None:
 
 
 def without_a_quorum_callers_get_the_reason_and_upgrades_pass() -> None:
-    key = holdfast("key", "create", "app", "--tenant=acme").strip()
+    key = holdfast("key", "create", "app", "--tenant=acme", "--forward-only").strip()
     url = find_gateways()
     write_plan(5000)
     with expect_a_gateway_throughout():
@@ -260,7 +260,7 @@ def a_reinstallation_fails_until_its_plan_is_published() -> None:
 
 
 SCENARIOS = [
-    an_upgrade_of_an_earlier_chart_keeps_the_plan_and_open_gateways,
+    an_upgrade_of_an_earlier_chart_keeps_the_plan_and_closes_the_gateways,
     a_gateway_serves_while_an_upgrade_a_restart_and_a_rollback_overlap,
     a_gateway_that_an_update_has_broken_recovers_when_its_pod_is_deleted,
     values_that_would_stop_a_pod_change_nothing,

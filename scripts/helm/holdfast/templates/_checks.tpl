@@ -69,6 +69,22 @@ OrderedReady would wait for all pods, but could never start the first one, which
 {{- end }}
 {{- end }}
 
+{{/* Fails if gateway.secret or gateway.extraEnvFrom has TLS settings, which the chart's variables would override. */}}
+{{- define "holdfast.check-imported-tls" -}}
+{{- range $source := append (.Values.gateway.extraEnvFrom | default list) (dict "secretRef" (dict "name" .Values.gateway.secret)) }}
+  {{- range $field, $kind := dict "secretRef" "Secret" "configMapRef" "ConfigMap" }}
+    {{- with $name := dig $field "name" "" $source }}
+      {{- range lookup "v1" $kind $.Release.Namespace $name | dig "data" dict | keys | sortAlpha }}
+        {{- $variable := print ($source.prefix | default "") . }}
+        {{- if hasPrefix "HOLDFAST_GATEWAY_TLS_" $variable }}
+          {{- fail (printf "the %s %s sets %s, but the chart would override the gateways' TLS settings. Nothing was changed. Move the variable to gateway.extraEnv." $kind $name $variable) }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{/* Fails if `storage` differs from the claim template of the StatefulSet, which Kubernetes lets nobody change:
 (dict "root" . "name" STATEFUL_SET "key" KEY_IN_VALUES "storage" STORAGE). */}}
 {{- define "holdfast.check-storage" -}}

@@ -58,11 +58,3 @@ access.mode = "closed"
   {{- end }}
 {{- end }}
 {{- end }}
-
-{{/* The gateway settings of a new installation. They are those of `holdfast up`, whose first plan relies on them. */}}
-{{- define "holdfast.gateway-defaults" -}}
-access.mode: closed
-requests.refuse_unpriced: "true"
-requests.user_header_owns_ids: "true"
-requests.guessed_prices: claude-fable-*,claude-haiku-*,claude-mythos-*,claude-opus-*,claude-sonnet-*
-{{- end }}

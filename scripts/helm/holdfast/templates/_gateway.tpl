@@ -48,7 +48,7 @@ spec:
         - { name: HOLDFAST_GATEWAY_LEDGER_CRL, value: /etc/holdfast/tls/{{ . }} }
         {{- end }}
         {{- end }}
-        {{- include "holdfast.gateway-default-env" . | nindent 8 }}
+        {{- include "holdfast.gateway-tls-env" . | nindent 8 }}
         {{- with .Values.gateway.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -91,15 +91,24 @@ spec:
       configMap: { name: {{ $name }} }
     {{- if .Values.tls.secret }}
     - name: tls
-      secret:
-        secretName: {{ .Values.tls.secret }}
+      projected:
         defaultMode: 0440
-        items:
-          - { key: ca.pem, path: ca.pem }
-          - { key: gateway-pods.pem, path: gateway-pods.pem }
-          - { key: gateway-pods.key, path: gateway-pods.key }
-          {{- with .Values.tls.crl }}
-          - { key: {{ . }}, path: {{ . }} }
+        sources:
+          - secret:
+              name: {{ .Values.tls.secret }}
+              items:
+                - { key: ca.pem, path: ca.pem }
+                - { key: gateway-pods.pem, path: gateway-pods.pem }
+                - { key: gateway-pods.key, path: gateway-pods.key }
+                {{- with .Values.tls.crl }}
+                - { key: {{ . }}, path: {{ . }} }
+                {{- end }}
+          {{- if ne (toString .Values.tls.crl) "ca.crl" }}
+          # The gateway finds this list beside ca.pem, also if the secret gets it later.
+          - secret:
+              name: {{ .Values.tls.secret }}
+              optional: true
+              items: [{ key: ca.crl, path: ca.crl }]
           {{- end }}
     {{- end }}
     {{- if .Values.gateway.certificate }}
@@ -109,37 +118,17 @@ spec:
     {{- include "holdfast.extra-volumes" $pods | nindent 4 }}
 {{- end }}
 
-{{/* The names of the variables in gateway.secret and gateway.extraEnvFrom, separated by spaces. Empty if the chart is only rendered. */}}
-{{- define "holdfast.gateway-imported-variables" -}}
-{{- range $source := append (.Values.gateway.extraEnvFrom | default list) (dict "secretRef" (dict "name" .Values.gateway.secret)) }}
-  {{- range $field, $kind := dict "secretRef" "Secret" "configMapRef" "ConfigMap" }}
-    {{- with dig $field "name" "" $source }}
-      {{- range lookup "v1" $kind $.Release.Namespace . | dig "data" dict | keys }}{{ $source.prefix | default "" }}{{ . }} {{ end }}
-    {{- end }}
-  {{- end }}
-{{- end }}
-{{- end }}
-
-{{/* Variables for the settings that the values leave to the chart. */}}
-{{- define "holdfast.gateway-default-env" -}}
-{{- $chosen := include "holdfast.gateway-imported-variables" . | splitList " " }}
+{{/* Variables for TLS on the gateway's own port, unless the values set it up. */}}
+{{- define "holdfast.gateway-tls-env" -}}
+{{- $hasOwnTls := .Values.gateway.certificate }}
 {{- range include "holdfast.toml-keys" .Values.gateway.config | splitList " " }}
-  {{- $chosen = append $chosen (include "holdfast.gateway-variable" .) }}
+  {{- if hasPrefix "tls." . }}{{ $hasOwnTls = true }}{{ end }}
 {{- end }}
-{{- range .Values.gateway.extraEnv }}{{ $chosen = append $chosen .name }}{{ end }}
-{{- $isRecent := include "holdfast.is-0.8-or-later" . }}
-{{- $defaults := include "holdfast.gateway-defaults" . | fromYaml }}
-{{- if not $isRecent }}{{ $defaults = pick $defaults "access.mode" }}{{ end }}
-{{- if not .Values.tls.secret }}{{ $defaults = omit $defaults "access.mode" }}{{ end }}
-{{- range $key, $_ := $defaults }}
-{{- $variable := include "holdfast.gateway-variable" $key }}
-{{- if not (has $variable $chosen) }}
-- name: {{ $variable }}
-  valueFrom: { configMapKeyRef: { name: {{ include "holdfast.name" $ }}-gateway-defaults, key: {{ $key }}, optional: true } }
+{{- range .Values.gateway.extraEnv }}
+  {{- if hasPrefix "HOLDFAST_GATEWAY_TLS_" .name }}{{ $hasOwnTls = true }}{{ end }}
 {{- end }}
-{{- end }}
-{{- $hasOwnTls := or .Values.gateway.certificate (contains "HOLDFAST_GATEWAY_TLS_" (join " " $chosen)) }}
-{{- if and $isRecent .Values.tls.secret (not $hasOwnTls) }}
+{{- if and (include "holdfast.is-0.8-or-later" .) .Values.tls.secret (not $hasOwnTls) }}
+{{- include "holdfast.check-imported-tls" . }}
 # `holdfast doctor` proves its role with a certificate, so the port accepts TLS beside HTTP.
 - { name: HOLDFAST_GATEWAY_TLS_MODE, value: optional }
 - { name: HOLDFAST_GATEWAY_TLS_CA, value: /etc/holdfast/tls/ca.pem }
@@ -149,10 +138,6 @@ spec:
 - { name: HOLDFAST_GATEWAY_TLS_CRL, value: /etc/holdfast/tls/{{ . }} }
 {{- end }}
 {{- end }}
-{{- end }}
-
-{{- define "holdfast.gateway-variable" -}}
-HOLDFAST_GATEWAY_{{ replace "." "_" . | upper }}
 {{- end }}
 
 {{- define "holdfast.account-name" -}}

@@ -12,8 +12,9 @@ metadata:
     {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "7441" "prometheus.io/scheme" (lower $scheme) }}
     {{- merge (dict) (.Values.nodes.podAnnotations | default dict) $scrape | toYaml | nindent 4 }}
 spec:
-  # A leader that is asked to stop hands leadership over first, while it still answers. A node stops within 10 s.
-  terminationGracePeriodSeconds: 30
+  # A leader that is asked to stop hands leadership over first, while it still answers. A node stops within 10 s, and its last backup
+  # takes at most 20 s more.
+  terminationGracePeriodSeconds: 45
   {{- include "holdfast.pod" $pods | nindent 2 }}
   containers:
     - name: node

@@ -32,6 +32,17 @@
 {{- end }}
 {{- end }}
 
+{{/* With tls.secret, the chart closes the nodes. Without it, they are open only if the user says so. */}}
+{{- define "holdfast.check-access" -}}
+{{- $isChosen := include "holdfast.toml-keys" .Values.nodes.config | splitList " " | has "access.mode" }}
+{{- range .Values.nodes.extraEnv }}
+  {{- if eq .name "HOLDFAST_ACCESS_MODE" }}{{ $isChosen = true }}{{ end }}
+{{- end }}
+{{- if not (or .Values.tls.secret $isChosen) }}
+  {{- fail `tls.secret is empty, so everybody who reaches a node could do everything. To allow that, write this as the first line of nodes.config: access.mode = "open"` }}
+{{- end }}
+{{- end }}
+
 {{/* Fails if a part of gateway.serviceAccount, the argument, would be ignored or misread. */}}
 {{- define "holdfast.check-account" -}}
 {{- if or (not (kindIs "map" .)) (omit . "create" "name" "annotations") }}

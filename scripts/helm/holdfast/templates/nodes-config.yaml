@@ -1,6 +1,7 @@
 {{- include "holdfast.check-ids" . }}
 {{- include "holdfast.check-node-keys" . }}
 {{- if include "holdfast.has-preflight" . }}{{ include "holdfast.check-identities" . }}{{ end }}
+{{- include "holdfast.check-access" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
