@@ -7,8 +7,8 @@ services:
     # Set up TLS before you publish the port on another address.
     ports: ["127.0.0.1:8080:8080"]
     volumes: ["data:/var/lib/holdfast"]
-    # Holdfast needs up to 45 s to finish running requests and to stop.
-    stop_grace_period: 60s
+    # Holdfast needs up to 65 s to finish running requests, write a backup and stop.
+    stop_grace_period: 80s
     restart: unless-stopped
     read_only: true
     cap_drop: [ALL]

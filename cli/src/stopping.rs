@@ -4,6 +4,8 @@ use std::io;
 use std::process::exit;
 use std::time::Duration;
 
+use holdfast_node::config::NodeConfig;
+use holdfast_node::limits::BACKUP_AT_STOP_MAX;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -11,16 +13,24 @@ use tokio::time::{Instant, sleep};
 use crate::failure::{Failure, Outcome};
 
 /// Longest stop. A process that ends during its stop loses nothing: what it has acknowledged is on disk.
-pub const STOP_MAX: Duration = Duration::from_secs(10);
+const STOP_MAX: Duration = Duration::from_secs(10);
+
+/// The longest stop of a node, with its last backup.
+pub fn find_stop_max(config: &NodeConfig) -> Duration {
+    if config.backup.dir.as_os_str().is_empty() { STOP_MAX } else { STOP_MAX + BACKUP_AT_STOP_MAX }
+}
 
 /// Signals in this time after the first are the same request: some programs, such as `timeout`, send it twice.
 const SAME_REQUEST: Duration = Duration::from_millis(100);
 
 /// Returns a receiver that resolves when the node must stop: at SIGTERM, SIGINT or when standard input is closed. Another signal
-/// ends the process at once, and so does a stop that takes longer than [`STOP_MAX`]. Drop the receiver when the node has failed and
+/// ends the process at once, and so does a stop that takes longer than `stop_max`. Drop the receiver when the node has failed and
 /// stops by itself: that stop has the same limit. This runs on a thread of its own, so it works whatever the node's threads do, and
 /// while the node starts.
-pub fn watch(stdin_closed: Option<oneshot::Receiver<()>>) -> Outcome<oneshot::Receiver<()>> {
+pub fn watch(
+    stdin_closed: Option<oneshot::Receiver<()>>,
+    stop_max: Duration,
+) -> Outcome<oneshot::Receiver<()>> {
     let cannot = |error: io::Error| Failure::failed(format!("cannot listen for signals: {error}"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot)?;
     let signals = {
@@ -30,7 +40,7 @@ pub fn watch(stdin_closed: Option<oneshot::Receiver<()>>) -> Outcome<oneshot::Re
     let (stop, stop_requested) = oneshot::channel();
     std::thread::Builder::new()
         .name("holdfast-stop".into())
-        .spawn(move || runtime.block_on(end_late_process(signals, stdin_closed, stop)))
+        .spawn(move || runtime.block_on(end_late_process(signals, stdin_closed, stop, stop_max)))
         .map_err(cannot)?;
     Ok(stop_requested)
 }
@@ -91,8 +101,9 @@ async fn end_late_process(
     signals: Signals,
     stdin_closed: Option<oneshot::Receiver<()>>,
     stop: oneshot::Sender<()>,
+    stop_max: Duration,
 ) {
-    exit(wait_for_stop_deadline(signals, stdin_closed, stop, STOP_MAX).await)
+    exit(wait_for_stop_deadline(signals, stdin_closed, stop, stop_max).await)
 }
 
 /// Waits until the node begins to stop, and then until the time for the stop is over. Returns the exit code with which to end the

@@ -151,7 +151,6 @@ fn a_gateway_configuration_is_checked_with_what_goes_over_it() {
     assert_eq!((wrong.code, &document["problems"][0]["key"]), (1, &"upstream.url".into()));
     let right = check(text, &["--upstream", "http://127.0.0.1:1"]).document();
     assert_eq!(right["ok"], true);
-    assert!(right["notes"][0].as_str().unwrap().contains("upstream.ids_secret_env"), "{right}");
     let wrong = check(text, &["--upstream", "http://127.0.0.1:1", "--listen", "nowhere"]);
     assert!(wrong.code == 1 && wrong.stderr.contains("nowhere"), "{}", wrong.stderr);
     let wrong = check("lisen = \"x\"\n", &[]);

@@ -366,7 +366,7 @@ fn find_warning(result: &Value, words: &str) -> String {
 }
 
 #[test]
-fn an_old_copy_names_the_price_that_it_undoes_and_the_freeze_that_it_ends() {
+fn a_plan_that_undoes_a_price_or_ends_a_freeze_is_refused_first() {
     let folder = tempfile::tempdir().unwrap();
     let node = Site::new(folder.path(), "").start(&["--bootstrap"]);
     node.publish(folder.path(), &plan(ALL, &format!("{MONEY}{PRICES}")));
@@ -383,8 +383,15 @@ fn an_old_copy_names_the_price_that_it_undoes_and_the_freeze_that_it_ends() {
     node.with_client(async |client| client.publish_plan(&priced, None, false, "kim").await.unwrap());
     std::fs::write(&file, copy.replace("5 EUR", "6 EUR")).unwrap();
     find_warning(&node.ask(&["plan", "diff", name]).document(), "prices.models.small");
-    let applied =
-        Answer::of(program().args(["--endpoints", node.address(), "plan", "apply", name]).output().unwrap());
+    let refused = node.ask(&["plan", "apply", name]);
+    assert!(
+        refused.code != 0 && refused.stderr.contains("kim") && refused.stderr.contains("--overwrite"),
+        "{}",
+        refused.stderr
+    );
+    assert_eq!(node.ask_text(&["plan", "get"]), priced);
+    let apply = ["--endpoints", node.address(), "plan", "apply", name, "--overwrite"];
+    let applied = Answer::of(program().args(apply).output().unwrap());
     assert_eq!(applied.code, 0, "{}", applied.stderr);
     for line in ["~ limits.money.amount: 5 EUR -> 6 EUR", "- prices.models.small: input 0.01 EUR"] {
         assert!(applied.stdout.contains(line), "{}", applied.stdout);
@@ -398,7 +405,11 @@ fn an_old_copy_names_the_price_that_it_undoes_and_the_freeze_that_it_ends() {
 
     node.ask(&["route", "freeze", "all", "--tenant", "acme", "--reason", "abuse"]).document();
     std::fs::write(&file, priced.replace("name: all", "name: any")).unwrap();
-    let warning = find_warning(&node.ask(&["plan", "apply", name]).document(), "the freeze of --tenant acme");
+    assert!(node.ask(&["plan", "apply", name]).stderr.contains("add --force"));
+    let warning = find_warning(
+        &node.ask(&["plan", "apply", name, "--force"]).document(),
+        "the freeze of --tenant acme",
+    );
     let advice = Vec::from_iter(warning.split('`').nth(1).unwrap().split(' ').skip(1));
     assert_eq!(advice[..3], ["route", "freeze", "any"]);
     assert_eq!(node.ask(&advice).code, 0);

@@ -19,8 +19,13 @@ const PLAN: &str = "schema: admissionBudget.v1 # ours\ncurrency: EUR\nroutes:\n 
 
 fn import(list: &Path, args: &[&str]) -> Answer {
     let mut command = program();
-    command.args(["prices", "import"]).arg(list).args(args).stdin(Stdio::null());
+    command.args(["prices", "import", "--replace=*"]).arg(list).args(args).stdin(Stdio::null());
     Answer::of(command.output().unwrap())
+}
+
+pub fn read_without_marks(file: &Path) -> String {
+    let plan = std::fs::read_to_string(file).unwrap();
+    plan.lines().map(|line| format!("{}\n", line.split(" # imported ").next().unwrap())).collect()
 }
 
 #[test]
@@ -31,8 +36,8 @@ fn a_list_becomes_the_prices_of_a_plan() {
     let utf16: Vec<u8> = format!("\u{feff}{LIST}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(&list, utf16).unwrap();
     let expected = "prices:\n  models:\n    \
-                    big: { input: 1.25 USD, output: 10 USD, cache_write: 1.50 USD }\n    \
-                    small: { input: 0.50 USD, output: 2 USD }\n";
+                    big: { input: 1.25 USD, output: 10 USD, cache_write: 1.50 USD } # imported 35262f\n    \
+                    small: { input: 0.50 USD, output: 2 USD } # imported 2374cb\n";
     let answer = import(&list, &[]);
     assert_eq!((answer.code, answer.stdout.as_str()), (0, expected), "{}", answer.stderr);
     let left_out =
@@ -68,7 +73,7 @@ fn prices_go_into_a_plan_file_and_the_rest_stays() {
     let old = "    big: { input: 9 EUR, output: 9 EUR } # old\n";
     let new = "    big: { input: 0.625 EUR, output: 5 EUR, cache_write: 0.75 EUR } # old\n    \
                small: { input: 0.25 EUR, output: 1 EUR }\n";
-    assert_eq!(std::fs::read_to_string(&file).unwrap(), PLAN.replace(old, new));
+    assert_eq!(read_without_marks(&file), PLAN.replace(old, new));
     assert!(link.is_symlink());
     assert_eq!(import(&list, &[&into[..], &["--json"]].concat()).document()["changed"], 0);
     let names: Vec<_> =

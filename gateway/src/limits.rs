@@ -103,8 +103,9 @@ pub const SIGN_IN_LIFE: Duration = Duration::from_mins(15);
 /// Most bytes of the value of one cookie. Browsers take 4 096 with the name.
 pub const COOKIE_BYTES_MAX: usize = 4_000;
 
-/// Most cookies of one session: enough for the longest token.
-pub const SESSION_COOKIES_MAX: usize = holdfast_oidc::limits::TOKEN_BYTES_MAX.div_ceil(COOKIE_BYTES_MAX);
+/// Most cookies of one session: enough for the longest token, with the 16 bytes that encryption adds, in Base64.
+pub const SESSION_COOKIES_MAX: usize =
+    ((holdfast_oidc::limits::TOKEN_BYTES_MAX + 16).div_ceil(3) * 4).div_ceil(COOKIE_BYTES_MAX);
 
 /// Most bytes of the address to which a browser returns after the sign-in. It must fit into a cookie, as Base64.
 pub const RETURN_BYTES_MAX: usize = 2_048;
@@ -465,3 +466,6 @@ pub(crate) const RECENT_ERRORS_MAX: usize = 10_000;
 
 /// The most bytes of the path, and of the message, of such an error.
 pub(crate) const RECENT_ERROR_TEXT_BYTES_MAX: usize = 400;
+
+/// The pause before the gateway asks the ledger again for the secret that signs ids.
+pub const IDS_SECRET_RETRY: Duration = Duration::from_secs(1);

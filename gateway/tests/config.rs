@@ -247,23 +247,20 @@ fn several_upstreams_have_their_own_keys() {
     assert_eq!(
         summary[0],
         "forwards POST /v1/chat/completions to openai (gpt-*, o4-mini) at https://api.openai.com/v1/chat/completions, \
-         then local (all models) at http://10.0.0.7:8000/v1/chat/completions, route chat.generate"
+         then local (all models except those that other upstreams name) at http://10.0.0.7:8000/v1/chat/completions, route chat.generate"
     );
     assert_eq!(
         *summary.iter().find(|line| line.contains("POST /v1/messages ")).unwrap(),
-        "forwards POST /v1/messages to local (all models) at http://10.0.0.7:8000/v1/messages, route chat.generate"
+        "forwards POST /v1/messages to local (all models except those that other upstreams name) at http://10.0.0.7:8000/v1/messages, route chat.generate"
     );
     // Tenants may have any name.
     let key = flag("upstream.tenant_keys.auth0|5f7c.example", "HOME");
     let one: GatewayConfig = load("", [], [key]).unwrap();
     assert_eq!(one.upstream.tenant_keys["auth0|5f7c.example"], "HOME");
-    // One for each upstream without a secret.
-    assert_eq!(config.notes().len(), 2);
+    assert_eq!(config.notes(), Vec::<String>::new());
     let without_anthropic: GatewayConfig = load(&SEVERAL.replace("both", "openai"), [], []).unwrap();
     let notes = without_anthropic.notes().join("\n");
-    assert!(
-        notes.contains("/v1/messages is answered with 404") && notes.contains("upstreams[0].ids_secret_env")
-    );
+    assert!(notes.contains("/v1/messages is answered with 404"));
 }
 
 #[test]
@@ -328,12 +325,7 @@ fn the_secret_of_stored_responses_is_checked() {
     let wanted =
         "upstream.ids_secret_env (line 2): the environment variable HOLDFAST_NO_SUCH_SECRET is not set";
     assert_eq!(wrong.iter().map(ToString::to_string).collect::<Vec<_>>(), [wanted]);
-    assert!(GatewayConfig::default().notes()[0].contains("upstream.ids_secret_env"));
-    // The built-in paths are forwarded too.
-    let another = load::<GatewayConfig>("[[paths]]\npath = \"/v1/rerank\"\nroute = \"rerank\"\n", [], []);
-    assert_eq!(another.unwrap().notes().len(), 1);
-    let with_secret = load::<GatewayConfig>("[upstream]\nids_secret_env = \"PATH\"\n", [], []);
-    assert_eq!(with_secret.unwrap().notes(), Vec::<String>::new());
+    assert_eq!(GatewayConfig::default().notes(), Vec::<String>::new());
 }
 
 #[test]
@@ -426,4 +418,15 @@ fn the_page_of_the_gateway_is_not_forwarded() {
 fn every_list_can_be_set() {
     let sample = GatewayConfig::sample().to_table().to_string();
     assert!(!sample.contains("[]"), "{sample}");
+}
+
+#[test]
+fn a_gateway_with_a_credential_is_closed_and_envoys_port_needs_a_written_mode() {
+    let is_open = |file: &str| load::<GatewayConfig>(file, [], []).unwrap().is_open();
+    assert!(is_open(""));
+    assert!(!is_open("ledger.token_env = \"PATH\""));
+    assert!(is_open("ledger.token_env = \"PATH\"\naccess.mode = \"open\""));
+    let envoy = "envoy_listen = \"127.0.0.1:8090\"\n";
+    assert_eq!(problems(envoy)[0].key, "access.mode");
+    assert!(!is_open(&format!("{envoy}access.mode = \"closed\"")));
 }

@@ -277,6 +277,12 @@ pub const BUDGET_HOLDS: u32 = 17;
 /// The option `needs_money` of a reserve. A settlement without money books the held money in proportion to its tokens.
 pub const STATED_MONEY: u32 = 17;
 
+/// A route without `settle_unknown_after` settles unknown usage too, unless the key is `never`.
+pub const SETTLED_UNKNOWNS: u32 = 17;
+
+/// Gateways sign the ids of stored objects with a secret from the registry.
+pub const IDS_SECRET: u32 = 17;
+
 /// The key `only` of the price for unknown models.
 pub const MAKERS_GUESSES: u32 = 17;
 

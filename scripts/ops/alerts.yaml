@@ -113,12 +113,24 @@ groups:
           summary: "{{ $labels.instance }} accepts no commands because of its clock"
           description: "See `Wrong clock` in docs/operate/runbook.md."
           runbook_url: docs/operate/alerts.md#holdfastclockstopscommands
+      # Both times assume the average rate so far. Rows of less than a day say too little about it.
+      - alert: HoldfastUsageRecordFillsUp
+        expr: |
+          (holdfast_usage_bytes_max / holdfast_usage_bytes - 1) * holdfast_usage_span_seconds < 28 * 86400
+          and holdfast_usage_bytes_max / holdfast_usage_bytes * holdfast_usage_span_seconds < holdfast_usage_retention_seconds
+          and holdfast_usage_span_seconds >= 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has room for less than four more weeks of usage rows"
+          description: "It will then remove rows before their time. Enlarge the disk, or raise `usage.bytes_max` if you have set it."
+          runbook_url: docs/operate/alerts.md#holdfastusagerecordfillsup
       - alert: HoldfastUsageRecordFull
         expr: increase(holdfast_usage_removed_early_total[1d]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} removes rows of the usage record before their time"
-          description: "Raise `usage.bytes_max`, or export the rows (docs/reference/usage-record.md)."
+          description: "Enlarge the disk, raise `usage.bytes_max` if you have set it, or export the rows (docs/reference/usage-record.md)."
           runbook_url: docs/operate/alerts.md#holdfastusagerecordfull
       - alert: HoldfastUsageRowsMissing
         expr: holdfast_usage_rows_missing > 0 unless increase(holdfast_usage_rows_copied_total[5m]) > 0

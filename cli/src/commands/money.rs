@@ -6,6 +6,7 @@ use holdfast_client::Client;
 use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::unit::{Amounts, Unit};
+use holdfast_proto::money::short_decimal;
 use holdfast_proto::v1;
 
 use crate::calls::{self, read_active_plan};
@@ -31,13 +32,16 @@ pub async fn resolve_amounts(client: &Client, parts: &[UnitAmount]) -> Outcome<A
     parse::amounts(parts, currency).map_err(Failure::usage)
 }
 
-/// The active plan if one of the amounts is money, or names its unit.
+/// The active plan if one of the amounts is money, names its unit, or may lack its currency.
 pub async fn read_plan_if_needed<'a>(
     client: &Client,
-    mut typed: impl Iterator<Item = &'a Amount>,
+    mut typed: impl Iterator<Item = &'a Amount> + Clone,
 ) -> Outcome<Option<Plan>> {
-    if typed.any(|amount| !matches!(amount, Amount::Number(_))) {
+    if typed.clone().any(|amount| !matches!(amount, Amount::Number(_))) {
         read_active_plan(client).await.map(Some)
+    } else if typed.any(is_below_cent) {
+        // Not every role may read the plan.
+        Ok(read_active_plan(client).await.ok())
     } else {
         Ok(None)
     }
@@ -60,7 +64,24 @@ pub fn resolve_limit_amount(typed: &Amount, limit: &LimitId, plan: Option<&Plan>
         return Ok(*number);
     }
     let currency = plan.and_then(|plan| plan.currency.as_deref());
-    typed.number(currency).map_err(Failure::usage)
+    let number = typed.number(currency).map_err(Failure::usage)?;
+    let counts_money =
+        plan.and_then(|plan| plan.limit(limit)).is_some_and(|known| known.unit == Unit::Micros);
+    if let Some(currency) = currency
+        && counts_money
+        && is_below_cent(typed)
+    {
+        let worth = short_decimal(number);
+        return Err(Failure::usage(format!("limit {limit} counts money, but {number} has no currency")).advise(format!(
+            "Nothing was changed. Write \"{number} {currency}\", or \"{worth} {currency}\" if you mean millionths."
+        )));
+    }
+    Ok(number)
+}
+
+/// Money without a currency is in millionths. Nobody means so little.
+fn is_below_cent(typed: &Amount) -> bool {
+    matches!(typed, Amount::Number(1..10_000))
 }
 
 /// The money format for a result with amounts of these units.

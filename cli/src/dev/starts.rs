@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use holdfast_config::Configuration;
-use holdfast_gateway::{Dialect, GatewayConfig, Ledger, Requests, Upstream};
+use holdfast_gateway::{Access, AccessMode, Dialect, GatewayConfig, Ledger, Requests, Upstream};
 use holdfast_node::config::{Listen, Member, NodeConfig};
 
 use super::certificates::Identities;
@@ -39,6 +39,7 @@ impl Layout {
             data_dir: self.root.join("gateway"),
             // Accepts any tenant from callers on this machine, without keys.
             dev_identity: true,
+            access: Access { mode: AccessMode::Open, ..Access::default() },
             upstream: Upstream {
                 // A quota matches only an upstream with a name.
                 name: if self.has_demo_data { UPSTREAM.to_owned() } else { String::new() },

@@ -6,6 +6,7 @@ mod field_tests;
 mod lite_llm;
 mod lite_llm_fields;
 mod makers;
+pub mod marks;
 mod merge;
 mod models_dev;
 mod notes;

@@ -180,7 +180,7 @@ impl Node {
     pub fn publish(&self, folder: &Path, plan: &str) {
         let file = folder.join("plan.yaml");
         std::fs::write(&file, plan).unwrap();
-        let applied = self.ask(&["plan", "apply", &file.display().to_string()]);
+        let applied = self.ask(&["plan", "apply", &file.display().to_string(), "--overwrite", "--force"]);
         assert_eq!(applied.code, 0, "{}", applied.stderr);
     }
 

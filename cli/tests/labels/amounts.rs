@@ -54,7 +54,7 @@ fn set_and_unset_show_what_the_subject_had_has_and_has_left() {
     has(&company.text("limit unset user-total --tenant eng-web --user ada"), "no command has set an amount");
     assert_eq!(company.json("limit unset user-total --tenant lab")["changed"], false);
     has(&company.text("limit set qps 50 --burst 200 --tenant lab"), "is 50 (burst 200)");
-    has(&company.run("limit set team-total 50 --tenant lab").stderr, "write 50 USD");
+    has(&company.run("limit set team-total 50000 --tenant lab").stderr, "write 50000 USD");
     has(&company.text("events"), "AMOUNT_SET user-total eng-web ada set to 200 USD, by kim");
 }
 
@@ -71,7 +71,7 @@ fn a_wrong_amount_or_subject_says_what_to_write_and_changes_nothing() {
         ("department-total 5 USD --tenant lab", "--label department=VALUE"),
         ("run-cap 5 USD --tenant lab --label run", "NAME=VALUE"),
         ("run-cap 5 USD --tenant lab --label run=a --label run=b", "two values"),
-        ("run-cap 5 USD --burst 7 --tenant lab --label run=a", "only buckets"),
+        ("run-cap 5 USD --burst 70000 --tenant lab --label run=a", "only buckets"),
         ("qps unlimited --burst 7 --tenant lab", "leave out --burst"),
     ] {
         company.fails(&format!("limit set {args}"), 2, part);

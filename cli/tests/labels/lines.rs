@@ -103,7 +103,7 @@ fn top_and_explain_show_a_line_at_a_quota() {
     assert!(!read_text(&explain.replace("local", "large")).contains("is full"));
     // The upstream gets a new name, under which it has not answered yet.
     std::fs::write(&file, plan.replace("upstream: default", "upstream: renamed")).unwrap();
-    dev.ask_text(&["plan", "apply", file.to_str().unwrap(), "--force"]);
+    dev.ask_text(&["plan", "apply", file.to_str().unwrap(), "--force", "--overwrite"]);
     has(&read_json(explain), "At renamed, the request would");
 
     let misspelled = format!("{explain} --upstream Default");

@@ -52,7 +52,7 @@ fn an_adjustment_or_a_freeze_with_a_label_leaves_the_others_alone() {
     let of_group =
         company.json("adjust department-total --label department=research --grant '1 USD' --reason gift");
     assert_eq!(of_group["labels"], json!({"department": "research"}));
-    company.fails("adjust run-cap --tenant lab --grant 5 --reason x", 2, "--label run=VALUE");
+    company.fails("adjust run-cap --tenant lab --grant 50000 --reason x", 2, "--label run=VALUE");
     has(&company.text("quota lab --label run=r2"), "run-cap [run=r2] run USD 0 USD");
 
     let frozen = "chat --tenant lab --label key=ci --reason leak";

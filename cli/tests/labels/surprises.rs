@@ -24,7 +24,7 @@ impl Company {
     /// What `plan diff` and then `plan apply` print for a new plan.
     fn replace_plan(&self, plan: &str) -> [String; 2] {
         self.write("next.yaml", plan);
-        ["diff", "apply"]
+        ["diff", "apply --force --overwrite"]
             .map(|command| self.run(&format!("plan {command} next.yaml")))
             .map(|answer| answer.stdout + &answer.stderr)
     }
@@ -111,7 +111,7 @@ fn a_renamed_tier_brings_no_advice_against_a_record() {
     let company = Company::start(PLAN);
     company.run("tenant set acme --tier pro --limit month=5000");
     company.write("next.yaml", &PLAN.replace("pro:", "paid:"));
-    assert_eq!(company.json("plan apply next.yaml")["hidden"], json!(null));
+    assert_eq!(company.json("plan apply next.yaml --force --overwrite")["hidden"], json!(null));
 }
 
 #[test]
@@ -153,7 +153,8 @@ fn advice_takes_nobody_out_of_a_tier() {
         "next.yaml",
         &(more_for_free.replace("100000", "200000") + "tenants: { acme: { limits: { day: 20 } } }\n"),
     );
-    let hidden = company.json("plan apply next.yaml")["hidden"].as_array().unwrap().clone();
+    let hidden =
+        company.json("plan apply next.yaml --force --overwrite")["hidden"].as_array().unwrap().clone();
     assert_eq!(hidden.len(), 3, "{hidden:?}");
     for change in hidden {
         assert_eq!(company.paste(change["remove"].as_str().unwrap()).code, 0, "{change}");
@@ -264,7 +265,8 @@ fn small_mistakes_are_named() {
 
     let shard = company.json("shard issue --limiter old --tenant acme --route chat --amount credits=100");
     let close = format!("shard close {} --actual credits=5000 --reason moved", shard["id"].as_str().unwrap());
-    has(&company.run(&close).stderr, "counts as used in full");
+    company.fails(&close, 2, "counts as used in full");
+    company.run(&close.replace("--actual credits=5000", "--unknown"));
 
     let resolved = company.run("unknown resolve --gateway nobody --as-held --reason lost");
     has(&resolved.stderr, "no gateway named nobody is known");

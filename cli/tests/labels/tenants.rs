@@ -55,7 +55,7 @@ fn diff_and_apply_name_what_commands_hide_and_how_to_remove_it() {
         }
     }
     has(&company.text("plan rollback"), "stays 7 USD, and does not become 5 USD");
-    assert_eq!(company.json("plan apply raised.yaml")["hidden"], json!(hidden));
+    assert_eq!(company.json("plan apply raised.yaml --overwrite")["hidden"], json!(hidden));
 
     for hidden in &hidden {
         assert_eq!(company.paste(hidden["remove"].as_str().unwrap()).code, 0, "{hidden}");

@@ -156,7 +156,7 @@ fn the_suggested_freeze_of_a_renamed_route_ends_when_the_person_is_unfrozen() {
     let company = start();
     company.run("person freeze Bo@example.com --reason test");
     company.write("next.yaml", &plan_with("").replace("name: chat", "name: talk"));
-    let warnings = company.run("plan apply next.yaml").stderr;
+    let warnings = company.run("plan apply next.yaml --force").stderr;
     let flags = warnings.split('`').find_map(|part| part.strip_prefix("holdfast route freeze talk")).unwrap();
     let freeze = format!("route freeze talk{flags}");
     assert_eq!(company.json(&freeze)["changed"], true);
@@ -201,7 +201,7 @@ fn a_plan_warns_of_a_limit_or_model_in_another_case_and_of_every_freeze_that_it_
     }
     let limit = "  Model-Total: { scope: tenant, unit: requests, bucket: { amount: 1 }, match: { model: LARGE, region: eu } }\n";
     company.write("next.yaml", &plan_with(limit).replace("name: chat", "name: talk"));
-    let warnings = company.run("plan apply next.yaml").stderr;
+    let warnings = company.run("plan apply next.yaml --force").stderr;
     has(&warnings, "the new limit \"Model-Total\" differs from \"model-total\"");
     has(&warnings, "\"LARGE\" misses the model \"large\"");
     assert_eq!(warnings.matches("`holdfast route freeze talk").count(), 8);

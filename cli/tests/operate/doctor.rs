@@ -217,6 +217,7 @@ fn status_and_doctor_warn_of_what_is_open_to_the_network() {
         &listen,
         "--set",
         &advertise,
+        "--set=access.mode=open",
     ]);
     node.publish(folder, PLAN);
     let start = |name, host, more| Gateway::start(folder, name, host, node.address(), more);

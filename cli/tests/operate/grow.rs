@@ -11,9 +11,8 @@ use crate::common::node::{Node, eventually, refused};
 use crate::operate::machine::Machine;
 use crate::operate::page;
 
-/// `ssh` and `scp`, as far as the page needs them. The root of each server is a folder with its address as the name.
-const REMOTE: &str = r#"ssh() { (cd "${1#root@}" && "${@:2:$#-2}" ".${!#}" --no-same-owner); }
-scp() { local from=${2#root@}; cp "$1" "${from/:/}" "$3"; }"#;
+/// `ssh`, as far as the page needs it. The root of each server is a folder with its address as the name.
+const REMOTE: &str = r#"ssh() { (cd "${1#root@}" && "${@:2:$#-2}" ".${!#}" --no-same-owner); }"#;
 
 /// The admin's own machine.
 struct Desk {
@@ -120,7 +119,7 @@ fn one_server_grows_into_a_cluster_that_survives_its_first_node() {
     let (balance, rows) = (used(old), desk.run("holdfast usage export"));
     assert!(balance > 0 && stored["id"].is_string(), "{balance}: {stored}");
     assert_eq!(rows.matches("\"status\":200").count(), 2, "{rows}");
-    let backup = desk.run("cd 10.0.0.1/var/lib/holdfast-up/backups; ls *.backup");
+    let backup = desk.run("cd 10.0.0.1/var/lib/holdfast-up/backups; ls *.backup | head -n 1");
 
     let (status, log) = up.stop();
     assert!(status.success(), "{log}");

@@ -74,7 +74,7 @@ fn a_node_keeps_its_newest_backups_through_failures_and_restarts() {
     let newest = above(&node, NEWEST, 0.0);
     assert!(newest >= second, "{newest} {second}");
     assert_eq!(metric(&node, INTERVAL), 3_600.0);
-    let names = own(&directory);
+    let mut names = own(&directory);
     assert!(names.len() == 2 && names.iter().all(|name| !left.contains(&name.as_str())), "{names:?}");
     assert!(FOREIGN.iter().all(|name| directory.join(name).exists()));
     let file = directory.join(&names[1]);
@@ -90,7 +90,9 @@ fn a_node_keeps_its_newest_backups_through_failures_and_restarts() {
         Some(metric(&node, NEWEST)).filter(|sent| *sent > newest + 1.0).ok_or("none".to_owned())
     });
     node.stop();
-    assert_eq!(own(&directory), names);
+    let before_stop = std::mem::take(&mut names);
+    names = own(&directory);
+    assert!(names.len() == 2 && names[1] > before_stop[1] && before_stop.contains(&names[0]), "{names:?}");
     let node = site.start(&["--set=backup.dir="]);
     assert!(above(&node, NEWEST, 0.0) >= sent);
     assert_eq!(metric(&node, INTERVAL), 0.0);

@@ -143,8 +143,10 @@ fn wrong_reversals_change_nothing_also_at_once_and_after_a_restart() {
     let node = site.start(&["--bootstrap"]);
     node.publish(folder.path(), PLAN);
     let id = report(&node, "", "10USD");
-    let adjustment =
-        ask(&node, "adjust team --tenant web --charge 1 --reason r")["id"].as_str().unwrap().to_owned();
+    let adjustment = ask(&node, "adjust team --tenant web --charge 0.000001USD --reason r")["id"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     for unknown in ["01ARZ3NDEKTSV4RRFFQ69G5FAV", &adjustment] {
         assert_fails(&node, &format!("usage reverse {unknown} --reason r"), 1, "no booked request or report");
     }

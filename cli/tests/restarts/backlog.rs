@@ -20,7 +20,12 @@ fn hundreds_of_connections_wait_at_every_port() {
     .unwrap();
     let mut node = Service::spawn(&["serve", "--bootstrap"], &config, "http.listen");
     node.logs(" serving ", 1);
-    let gateway = Service::gateway(folder.path(), &client, &format!("envoy_listen = {envoy:?}\n"), &[]);
+    let gateway = Service::gateway(
+        folder.path(),
+        &client,
+        &format!("envoy_listen = {envoy:?}\naccess.mode = \"open\"\n"),
+        &[],
+    );
     gateway.signal("STOP");
     node.signal("STOP");
 

@@ -1,5 +1,6 @@
 //! `holdfast up`: a whole installation in one process.
 
+mod defaults;
 mod first_plan;
 mod money;
 mod own_api;
@@ -181,6 +182,9 @@ fn the_first_admin_signs_in_at_the_console() {
     let session = send(&address, "POST", "/console/session", &headers, &json!({"key": key}).to_string());
     assert_eq!(session.status, 204, "{}", session.body);
     headers.push(("cookie", session.header("set-cookie").split(';').next().unwrap()));
+    assert!(!headers[2].1.contains("hf_"));
+    assert_eq!(send(&address, "GET", "/api/me", &headers, "").status, 401, "the cookie alone");
+    headers[1].1 = session.header("x-holdfast-console");
     assert_eq!(send(&address, "GET", "/api/me", &headers, "").document()["role"], "operator");
     assert_eq!(send(&address, "GET", "/api/admin/keys", &headers, "").status, 200);
 }
@@ -199,7 +203,17 @@ fn a_link_signs_in_once_and_its_session_ends_with_the_sign_out() {
             &json!({"link": secret}).to_string(),
         )
     };
-    let keys = |header| send(&address, "GET", "/api/admin/keys", &[header, ("x-holdfast-console", "1")], "");
+    let as_page = |method: &str, path: &str, session: &Reply| {
+        let cookie = session.header("set-cookie").split(';').next().unwrap();
+        send(
+            &address,
+            method,
+            path,
+            &[("cookie", cookie), ("x-holdfast-console", session.header("x-holdfast-console"))],
+            "",
+        )
+    };
+    let keys = |session: &Reply| as_page("GET", "/api/admin/keys", session);
     let label = holdfast_gateway::limits::LINK_LABEL;
     let forged = home.ask(&["key", "create", "forged", "--tenant", "web", "--label", label]).document();
     assert_eq!(open(forged["secret"].as_str().unwrap()).status, 401);
@@ -214,13 +228,13 @@ fn a_link_signs_in_once_and_its_session_ends_with_the_sign_out() {
     assert_eq!((session.status, open(secret).status), (204, 401));
     let (cookie, bearer) =
         (session.header("set-cookie").split(';').next().unwrap(), format!("Bearer {secret}"));
-    assert_eq!(keys(("authorization", bearer.as_str())).status, 401);
+    assert_eq!(send(&address, "GET", "/api/admin/keys", &[("authorization", &bearer)], "").status, 401);
     assert_eq!(open(cookie.split_once('=').unwrap().1).status, 401, "a session is no link");
 
     home.ask(&["key", "create", "stale", "--admin", "--label", label, "--expires-in", "3s"]).document();
     eventually("a new link removes expired ones, and ends no session", || {
         home.ask(&["console"]).document();
-        let list = keys(("cookie", cookie));
+        let list = keys(&session);
         assert_eq!(list.status, 200);
         if list.body.contains("\"stale\"") { Err(list.body) } else { Ok(()) }
     });
@@ -233,19 +247,9 @@ fn a_link_signs_in_once_and_its_session_ends_with_the_sign_out() {
         &json!({"key": admin}).to_string(),
     );
     // A key that somebody has entered is used elsewhere too, so it stays.
-    for (cookie, status) in [(cookie, 401), (entered.header("set-cookie").split(';').next().unwrap(), 200)] {
-        assert_eq!(
-            send(
-                &address,
-                "POST",
-                "/console/sign-out",
-                &[("cookie", cookie), ("x-holdfast-console", "1")],
-                ""
-            )
-            .status,
-            204
-        );
-        assert_eq!(keys(("cookie", cookie)).status, status);
+    for (session, status) in [(&session, 401), (&entered, 200)] {
+        assert_eq!(as_page("POST", "/console/sign-out", session).status, 204);
+        assert_eq!(keys(session).status, status);
     }
     assert!(!std::fs::read_to_string(home.folder.path().join("log")).unwrap().contains("hf_"));
 }
@@ -394,7 +398,7 @@ fn what_is_wrong_is_said_with_what_to_do() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     says("--listen", &|up| up.args(["--listen", &address]));
-    says("HOLDFAST_PEER_LISTEN", &|up| up.env("HOLDFAST_PEER_LISTEN", &address));
+    says("HOLDFAST_HTTP_LISTEN", &|up| up.env("HOLDFAST_HTTP_LISTEN", &address));
     let _up = home.start(home.up(""));
     says("is in use by process", &|up| up);
 }
@@ -518,29 +522,18 @@ fn prompts_for_a_model_of_ones_own_reach_no_outside_provider() {
     let home = Home::new();
     let own = Provider::start();
     let file = home.folder.path().join("up.toml");
-    let write = |setting: &str| {
-        let outside =
-            format!("[[upstreams]]\nname = \"outside\"\nurl = \"{}\"\n{setting}\n", home.provider.url);
-        let inside =
-            format!("[[upstreams]]\nname = \"own\"\nurl = \"{}\"\nmodels = [\"llama-*\"]\n", own.url);
-        std::fs::write(&file, outside + &inside).unwrap();
-    };
-    write("");
+    let outside = format!("[[upstreams]]\nname = \"outside\"\nurl = \"{}\"\n", home.provider.url);
+    let inside = format!("[[upstreams]]\nname = \"own\"\nurl = \"{}\"\nmodels = [\"llama-*\"]\n", own.url);
+    std::fs::write(&file, outside + &inside).unwrap();
     let mut command = home.up("sk");
     command.arg("--config").arg(&file);
     let _up = home.start(command);
     let key = home.key();
     home.ask(&["prices", "set", "llama-3", "--input", "0", "--output", "0"]).document();
-    let warnings = || home.log().matches("other_models = true").count();
-    let is_noted = || home.ask(&["doctor"]).stdout.contains("takes all models and comes first");
-    assert_eq!((warnings(), is_noted()), (1, true), "{}", home.log());
-    write("slots = 9");
-    eventually("the reload warns too", || (warnings() == 2).then_some(()).ok_or(home.log()));
-
-    write("other_models = true");
-    eventually("nothing is hidden", || (!is_noted()).then_some(()).ok_or(home.log()));
     let ask = |model: &str, orders: Value| home.post(CHAT, &key, &chat(model, false, orders)).status;
-    assert_eq!(ask("llama-3", json!({"stand_in_tokens": 5})), 200);
+    eventually("the gateway has the price", || {
+        (ask("llama-3", json!({"stand_in_tokens": 5})) == 200).then_some(()).ok_or(home.log())
+    });
     assert_eq!(ask("llama-3", json!({"stand_in_status": 503})), 502);
     assert_eq!((home.provider.seen.count(), own.seen.count()), (0, 2));
     assert_eq!((ask("gpt-5", json!({"stand_in_tokens": 5})), home.provider.seen.count()), (200, 1));

@@ -15,7 +15,7 @@ use tracing::level_filters::LevelFilter;
 
 use super::paths::wrong_path;
 use super::upstreams::wrong_pattern;
-use super::{ApiKey, Envoy, GatewayConfig, Requests, Upstream};
+use super::{AccessMode, ApiKey, Envoy, GatewayConfig, Requests, Upstream};
 
 impl GatewayConfig {
     pub(super) fn check_entry_points(&self, findings: &mut Findings) {
@@ -38,9 +38,25 @@ impl GatewayConfig {
                 Ok(_) => {}
             }
         }
+        // No default is safe: an open port lets strangers book usage, and Envoy admits all requests if a closed one refuses it.
+        if !self.envoy_listen.is_empty() && self.access.mode == AccessMode::Auto {
+            findings.say(
+                "access.mode",
+                "must be written, since envoy_listen is set. Write access.mode = \"closed\" if Envoy sends a gateway's credential \
+                 (docs/operate/access.md#envoy), or \"open\" to let everybody who reaches that port book usage",
+            );
+        }
         for (at, origin) in self.cors_origins.iter().enumerate().filter(|(_, origin)| !is_origin(origin)) {
             let problem = format!("is {origin:?}; must be an origin such as https://app.my.internal, or *");
             findings.say(&format!("cors_origins[{at}]"), problem);
+        }
+    }
+
+    /// Whether the gateway's pages and Envoy's port need no credential.
+    pub fn is_open(&self) -> bool {
+        match self.access.mode {
+            AccessMode::Auto => !self.ledger.has_credential(),
+            mode => mode == AccessMode::Open,
         }
     }
 
@@ -48,8 +64,7 @@ impl GatewayConfig {
     pub(crate) fn is_exposed(&self) -> bool {
         let mut addresses =
             [&self.listen, &self.envoy_listen].into_iter().flat_map(|at| at.parse::<SocketAddr>());
-        self.access.mode == super::AccessMode::Open
-            && addresses.any(|at| !at.ip().to_canonical().is_loopback())
+        self.is_open() && addresses.any(|at| !at.ip().to_canonical().is_loopback())
     }
 
     pub(super) fn check_tls(&self, findings: &mut Findings) {

@@ -36,10 +36,6 @@ impl Upstream {
                     "cannot be set beside identity; keep one of them".to_owned(),
                 );
             }
-            if self.ids_secret_source().is_none() {
-                let problem = "is missing; with an identity, set it or ids_secret_env, with the same random text at all gateways";
-                say("ids_secret_file", problem.to_owned());
-            }
         }
         if self.hosted.is_none() && self.has_google_identity() && vertex::is_location(url.path()) {
             say("hosted", "is missing; for Claude set it to \"vertex\", and for other models add /endpoints/openapi to url".to_owned());

@@ -58,8 +58,10 @@ impl Access {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessMode {
-    /// `/metrics`, `/openapi.json`, `/usage` and Envoy's port need no credential.
+    /// Closed if the gateway has a credential for the ledger, as it must for a closed ledger. Otherwise open.
     #[default]
+    Auto,
+    /// `/metrics`, `/openapi.json`, `/usage` and Envoy's port need no credential.
     Open,
     /// Only `/livez`, `/readyz` and health checks need no credential.
     Closed,
@@ -91,6 +93,13 @@ pub(super) fn read_secret_variable(variable: &str) -> Result<Option<String>, Str
 }
 
 impl Ledger {
+    /// Whether the gateway proves its role to the ledger.
+    pub(super) fn has_credential(&self) -> bool {
+        !(self.token_env.is_empty()
+            && self.token_file.as_os_str().is_empty()
+            && self.cert.as_os_str().is_empty())
+    }
+
     /// The certificates for calls to the members.
     pub(crate) fn tls(&self) -> ServerSettings {
         let ca = self.ca.clone();
@@ -148,7 +157,7 @@ pub struct Requests {
     pub refuse_unpriced: bool,
     /// The entries of the plan's `prices.models` that are guesses, like its price for unknown models. Their requests are marked.
     pub guessed_prices: Vec<String>,
-    /// The providers' ids of files that any tenant may name in a request. `*` stands for any text.
+    /// The providers' ids of files, vector stores, skills and stored prompts that any tenant may name in a request. `*` stands for any text.
     pub shared_files: Vec<String>,
     /// The `User-Agent` of callers that repeat every 429. If waiting does not help, they get 402. `*` stands for any text.
     pub status_402_for: Vec<String>,

@@ -233,12 +233,10 @@ impl Configuration for GatewayConfig {
     }
 
     fn notes(&self) -> Vec<String> {
-        self.notes_on_ids()
+        self.notes_on_network()
             .into_iter()
-            .chain(self.notes_on_network())
             .chain(self.note_on_missing_api())
             .chain(self.notes_on_charges())
-            .chain(self.list_hidden_upstreams().iter().map(ToString::to_string))
             .collect()
     }
 }

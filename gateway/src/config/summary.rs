@@ -27,7 +27,7 @@ impl GatewayConfig {
             if models.is_empty() {
                 models.push_str("all models");
             }
-            if upstream.other_models == Some(true) {
+            if upstream.takes_only_other_models() && self.upstreams.len() > 1 {
                 models.push_str(" except those that other upstreams name");
             }
             models.extend(upstream.aliases.iter().map(|(alias, model)| format!(", {alias} as {model}")));
@@ -111,22 +111,5 @@ impl GatewayConfig {
             unserved.path,
             self.describe_unsupported_api(unserved.api())
         ))
-    }
-
-    /// A note for each upstream whose stored responses only this gateway can continue.
-    pub(super) fn notes_on_ids(&self) -> Vec<String> {
-        if !self.forwarded().iter().any(|rule| rule.form.spec().is_stored) {
-            return Vec::new();
-        }
-        let mut notes = Vec::new();
-        for (key, upstream) in self.used_upstreams() {
-            if upstream.stores_responses() && matches!(upstream.ids_secret(), Ok(None)) {
-                notes.push(format!(
-                    "{key}.ids_secret_env is empty, and {key}.api_key_env gives no long key to use instead: a stored \
-                     response can be continued only through the gateway that made it, until this gateway stops"
-                ));
-            }
-        }
-        notes
     }
 }

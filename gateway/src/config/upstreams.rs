@@ -28,8 +28,8 @@ pub struct Upstream {
     pub models: Vec<String>,
     /// For the dialect `anthropic`: patterns of the models that it also serves in OpenAI's API.
     pub models_in_openai_api: Vec<String>,
-    /// If true, this upstream never gets a model that another upstream names, even if that upstream fails. `None` acts
-    /// as `false`, but causes a warning if this upstream takes all models and comes before one that names models.
+    /// If true, this upstream never gets a model that another upstream names, even if that upstream fails. `None`: true
+    /// if this upstream takes all models, except for those that it names itself.
     pub other_models: Option<bool>,
     /// Model names that the operator defines, each with the model that is sent to this upstream instead. The upstream
     /// serves these names whatever `models` says.
@@ -248,11 +248,16 @@ impl Upstream {
         self.aliases.contains_key(name) || self.models.iter().any(|pattern| pattern_matches(pattern, name))
     }
 
+    /// See `other_models`.
+    pub(crate) fn takes_only_other_models(&self) -> bool {
+        self.other_models.unwrap_or_else(|| self.takes_all_models())
+    }
+
     /// Whether it leaves a model to another upstream. Of two that both have `other_models`, the longer pattern gets the model.
     ///
     /// Case and `:latest` do not matter here, so that a small difference in a name sends no prompt to an outside provider.
     pub(crate) fn yields_to(&self, other: &Upstream, model: &str) -> bool {
-        if self.other_models != Some(true) {
+        if !self.takes_only_other_models() {
             return false;
         }
         let simplify = |name: &str| name.trim_suffix(":latest").to_ascii_lowercase();
@@ -262,13 +267,17 @@ impl Upstream {
                 upstream.named_patterns().filter(|pattern| pattern_matches(&simplify(pattern), &model));
             fitting.map(str::len).max()
         };
+        if self.other_models.is_none() && longest_pattern(self).is_some() {
+            return false;
+        }
         if other.aliases.keys().any(|alias| simplify(alias) == model) {
             return true;
         }
         if other.other_models == Some(true) {
             return longest_pattern(other) > longest_pattern(self);
         }
-        longest_pattern(other).is_some() || other.aliases.values().any(|real| simplify(real) == model)
+        let is_behind_alias = || other.aliases.values().any(|real| simplify(real) == model);
+        longest_pattern(other).is_some() || (!other.takes_only_other_models() && is_behind_alias())
     }
 
     /// Its patterns, except the one for all models.
@@ -333,47 +342,7 @@ impl Upstream {
     }
 }
 
-/// An upstream that names its models, but comes after an upstream that takes all models. The earlier upstream gets its
-/// requests.
-pub(crate) struct HiddenUpstream<'a> {
-    pub(crate) name: &'a str,
-    /// The name of the upstream that takes all models.
-    pub(crate) behind: &'a str,
-}
-
-impl std::fmt::Display for HiddenUpstream<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let HiddenUpstream { name, behind } = self;
-        write!(
-            f,
-            "the upstream {behind:?} takes all models and comes before {name:?}, so it gets the prompts for the models of {name:?}; set \
-             other_models = true on {behind:?}, or false if {name:?} is only a spare"
-        )
-    }
-}
-
 impl GatewayConfig {
-    /// The upstreams that are hidden by one whose `other_models` is not set.
-    pub(crate) fn list_hidden_upstreams(&self) -> Vec<HiddenUpstream<'_>> {
-        let mut hidden = Vec::new();
-        for (at, later) in
-            self.upstreams.iter().enumerate().filter(|(_, later)| later.named_patterns().next().is_some())
-        {
-            let hides = |earlier: &&Upstream| {
-                let takes = |pattern: &str| {
-                    !earlier.is_foreign_model(pattern)
-                        && later.dialect.apis().iter().any(|api| earlier.speaks_for(api, pattern))
-                };
-                earlier.other_models.is_none()
-                    && earlier.takes_all_models()
-                    && later.named_patterns().any(takes)
-            };
-            let hiding = self.upstreams[..at].iter().filter(hides);
-            hidden.extend(hiding.map(|earlier| HiddenUpstream { name: &later.name, behind: &earlier.name }));
-        }
-        hidden
-    }
-
     /// Whether the table `upstream` counts.
     pub(crate) fn uses_single_upstream(&self) -> bool {
         self.upstreams.is_empty() && !self.only_listed_upstreams

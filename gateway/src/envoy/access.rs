@@ -10,7 +10,6 @@ use tonic::metadata::MetadataMap;
 
 use super::EnvoyState;
 use crate::answer::{EXPIRED, ErrorAnswer};
-use crate::config::AccessMode;
 use crate::identity::Caller;
 
 /// The path of Envoy's call.
@@ -30,7 +29,7 @@ pub(super) async fn check(
     peer: Option<&Peer>,
     until: Instant,
 ) -> Result<Access, Status> {
-    if state.config.access.mode == AccessMode::Open {
+    if state.config.is_open() {
         return Ok(Access::Granted);
     }
     let headers = metadata.clone().into_headers();

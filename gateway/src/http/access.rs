@@ -17,7 +17,6 @@ use holdfast_proto::access::{May, Role, Rule, of_gateway_route, only, rule_of_ga
 
 use crate::answer::{ErrorAnswer, RequestNotes, Style};
 use crate::api::{from_identity_error, is_reserve};
-use crate::config::AccessMode;
 use crate::identity::site::{self, Site};
 use crate::identity::{Credentials, assign_seat, count_unchecked};
 
@@ -27,7 +26,7 @@ const PAGES: [&str; 3] = ["/metrics", "/openapi.json", "/usage"];
 /// What [`check`] needs.
 #[derive(Clone)]
 pub(super) struct Guard {
-    pub(super) mode: AccessMode,
+    pub(super) is_open: bool,
     pub(super) credentials: Arc<Credentials>,
     pub(super) admission: Arc<Admission>,
     pub(super) site: Arc<Site>,
@@ -47,7 +46,7 @@ pub(super) async fn check(State(guard): State<Guard>, request: Request, next: Ne
         }
         None => only(&[Role::Caller]),
     };
-    if rule.may == May::Everybody || is_page && guard.mode == AccessMode::Open {
+    if rule.may == May::Everybody || is_page && guard.is_open {
         return next.run(Request::from_parts(head, body)).await;
     }
 

@@ -28,6 +28,8 @@ pub(crate) struct Paths {
     /// a gateway takes 4 % more CPU time in `holdfast bench --dev --http`.
     direct: Vec<Arc<PathRule>>,
     router: Router,
+    /// Set if callers need no credential: the site, and the origins whose pages may call it.
+    local_site: Option<(Site, Vec<String>)>,
 }
 
 impl Paths {
@@ -43,10 +45,17 @@ impl Paths {
             .into_iter()
             .filter(|rule| !rule.path.ends_with("/*") && rule.allowed_methods().contains(&Method::Post));
         let router = router(config, credentials, proxy.clone(), api);
-        Paths { direct: direct.map(Arc::new).collect(), router, proxy }
+        let local_site =
+            config.dev_identity.then(|| (Site::from_config(config), config.cors_origins.clone()));
+        Paths { direct: direct.map(Arc::new).collect(), router, proxy, local_site }
     }
 
     pub(super) fn answer(&self, request: Request) -> BoxFuture<'static, Response> {
+        if let Some((site, cors_origins)) = &self.local_site
+            && let Err(error) = site.check_local(&request, cors_origins)
+        {
+            return std::future::ready(error.respond(Style::Both)).boxed();
+        }
         let rule = self.direct.iter().find(|rule| rule.path == request.uri().path());
         match rule {
             Some(rule) if request.method() == http::Method::POST => {
@@ -68,7 +77,7 @@ fn router(
 ) -> Router {
     let rules = config.forwarded();
     let guard = Guard {
-        mode: config.access.mode,
+        is_open: config.is_open(),
         credentials,
         admission: Arc::clone(&api.admission),
         site: Arc::new(Site::from_config(config)),

@@ -1,25 +1,28 @@
 //! Handles the cookies of the web console, and checks from which origin a browser's request comes.
 //!
 //! The console's session is a credential, in cookies that no script can read. So the gateway keeps nothing, and any
-//! gateway serves any request. A browser sends cookies by itself, so they count only in requests that the console's own page has made.
+//! gateway serves any request. A browser sends cookies by itself, also to other ports of the same host. So the credential is
+//! encrypted, and only the console's page has the *session key*, in the storage of its origin.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use axum::extract::Request;
 use axum::http::header::{COOKIE, HOST, ORIGIN, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use crate::answer::ErrorAnswer;
 use crate::config::GatewayConfig;
 use crate::limits::{COOKIE_BYTES_MAX, SESSION_COOKIES_MAX};
 
-/// The header of the console's requests. A page of another site cannot send it without the gateway's consent.
-const CONSOLE: &str = "x-holdfast-console";
+/// The header of the console's requests, and of the answer to a sign-in. It has the session key, or `1` without one. A page of another
+/// site cannot send it without the gateway's consent.
+pub(crate) const CONSOLE: &str = "x-holdfast-console";
 
 const FORWARDED_PROTO: &str = "x-forwarded-proto";
-
-/// The characters that are percent-encoded in the value of a cookie.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// Whether the console's session counts on a path.
 pub(crate) fn is_of_console(path: &str) -> bool {
@@ -107,8 +110,8 @@ impl Site {
     /// Refuses a request that the console's page has not made.
     pub(crate) fn check_console(&self, request: &HeaderMap) -> Result<(), ErrorAnswer> {
         match text(request, CONSOLE) {
-            Some("1") => self.check_origin(request),
-            _ => Err(cross_site("the request lacks the header `X-Holdfast-Console: 1`")),
+            Some(_) => self.check_origin(request),
+            None => Err(cross_site("the request lacks the header X-Holdfast-Console")),
         }
     }
 
@@ -117,25 +120,54 @@ impl Site {
         self.check_console(request).ok()?;
         let parts =
             (0..SESSION_COOKIES_MAX).map_while(|part| self.cookie(request, &format!("session{part}")));
-        let secret = percent_decode_str(&parts.collect::<String>()).decode_utf8().ok()?.into_owned();
-        (!secret.is_empty()).then_some(secret)
+        decrypt(&parts.collect::<String>(), text(request, CONSOLE)?)
     }
 
-    /// Adds the headers that give the browser a session. A long secret is split over several cookies. An empty secret
-    /// ends the session.
-    pub(crate) fn set_session(
+    /// Adds the headers that give the browser a session. Returns the session key.
+    pub(crate) fn begin_session(
         &self,
         request: &HeaderMap,
         secret: &str,
         life: Duration,
         answer: &mut HeaderMap,
-    ) {
-        let escaped = utf8_percent_encode(secret, ESCAPED).to_string();
+    ) -> String {
+        let (encrypted, key) = encrypt(secret);
+        self.set_session_cookies(request, &encrypted, life, answer);
+        key
+    }
+
+    pub(crate) fn end_session(&self, request: &HeaderMap, answer: &mut HeaderMap) {
+        self.set_session_cookies(request, "", Duration::ZERO, answer);
+    }
+
+    /// A long text is split over several cookies.
+    fn set_session_cookies(&self, request: &HeaderMap, whole: &str, life: Duration, answer: &mut HeaderMap) {
         for part in 0..SESSION_COOKIES_MAX {
-            let rest = escaped.get(part * COOKIE_BYTES_MAX..).unwrap_or_default();
+            let rest = whole.get(part * COOKIE_BYTES_MAX..).unwrap_or_default();
             let value = rest.get(..COOKIE_BYTES_MAX).unwrap_or(rest);
             self.set_cookie(request, (&format!("session{part}"), value), (SameSite::Strict, life), answer);
         }
+    }
+
+    /// For a gateway that needs no credential, because only this machine reaches it. A web page can still make a browser on this machine
+    /// call it: from the page's own origin, or under a host name that the page's owner has pointed at this machine.
+    pub(crate) fn check_local(&self, request: &Request, cors_origins: &[String]) -> Result<(), ErrorAnswer> {
+        let headers = request.headers();
+        let host = text(headers, HOST.as_str()).unwrap_or_default();
+        let is_configured =
+            self.origin.as_ref().is_some_and(|origin| origin.ends_with(&format!("://{host}")));
+        if !is_configured && is_public_name(host) {
+            return Err(cross_site(
+                "this gateway needs no key, so it answers only under a local name such as localhost",
+            ));
+        }
+        let is_allowed =
+            |origin: &str| cors_origins.iter().any(|allowed| allowed == "*" || allowed == origin);
+        // A link may lead here from any site. That site cannot read the answer.
+        if request.method().is_safe() || text(headers, ORIGIN.as_str()).is_some_and(is_allowed) {
+            return Ok(());
+        }
+        self.check_origin(headers)
     }
 
     /// With `__Host-`, browsers let no other host of the same domain set the cookie.
@@ -171,6 +203,32 @@ impl Site {
             answer.append(SET_COOKIE, line);
         }
     }
+}
+
+/// Whether anybody can register the name in a header `Host`.
+fn is_public_name(host: &str) -> bool {
+    let name = host.split(':').next().unwrap_or_default().trim_end_matches('.').to_ascii_lowercase();
+    let is_local =
+        name.parse::<Ipv4Addr>().is_ok() || name.ends_with(".localhost") || name.ends_with(".internal");
+    name.contains('.') && !is_local
+}
+
+/// Returns the encrypted secret and its new key, both in Base64. A key encrypts only one text, so the nonce can be fixed.
+fn encrypt(secret: &str) -> (String, String) {
+    let key = rand::random::<[u8; 32]>();
+    let mut bytes = secret.as_bytes().to_vec();
+    let sealed = UnboundKey::new(&AES_256_GCM, &key).and_then(|key| {
+        LessSafeKey::new(key).seal_in_place_append_tag(Nonce::from(&[0; 12]), Aad::empty(), &mut bytes)
+    });
+    assert!(sealed.is_ok(), "the key has the right length, and the secret is short");
+    (URL_SAFE_NO_PAD.encode(bytes), URL_SAFE_NO_PAD.encode(key))
+}
+
+fn decrypt(encrypted: &str, key: &str) -> Option<String> {
+    let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &URL_SAFE_NO_PAD.decode(key).ok()?).ok()?);
+    let mut bytes = URL_SAFE_NO_PAD.decode(encrypted).ok()?;
+    let secret = key.open_in_place(Nonce::from(&[0; 12]), Aad::empty(), &mut bytes).ok()?;
+    String::from_utf8(secret.to_vec()).ok()
 }
 
 fn text<'a>(request: &'a HeaderMap, name: &str) -> Option<&'a str> {

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::body::{Body, FILE_IDS, KeyPath, is_address_member};
+use super::body::{Body, FILE_IDS, KeyPath, OBJECT_IDS, is_address_member};
 use super::json::{elements, find_members, members};
 use super::{Api, Form};
 
@@ -120,6 +120,22 @@ impl Body {
             changed.extend(self.with_replaced(field, ids, &mut change)?.map(|text| (field.to_owned(), text)));
         }
         Ok(changed.into_iter().filter(|(field, text)| self.set_raw(field, text.clone())).count() > 0)
+    }
+
+    /// The vector stores, skills and stored prompts of the provider's account that a request names: their kinds and ids.
+    pub(crate) fn list_untagged_objects(&self) -> Vec<(&'static str, String)> {
+        let read = |written: &str| serde_json::from_str::<String>(written).ok();
+        let prompts = self.find_raw_values(&["prompt", "id"]).filter_map(read);
+        let mut objects = Vec::from_iter(prompts.map(|id| ("Prompt", id)));
+        for field in self.fields().filter(|field| self.may_have_file_id(field)) {
+            self.walk(field, |member| {
+                let what = OBJECT_IDS.iter().find(|(key, _)| *key == member.key);
+                objects.extend(what.and_then(|(_, what)| Some((*what, read(member.value)?))));
+            });
+        }
+        // The skills that a provider offers to everybody have names such as `xlsx`.
+        objects.retain(|(what, id)| *what != "Skill" || id.starts_with("skill_"));
+        objects
     }
 
     /// Whether the provider adds something to the prompt that the gateway cannot measure: stored content, or a document by id or URL.

@@ -55,8 +55,6 @@ pub(crate) struct Metrics {
     pub(crate) access_open: Gauge,
     pub(crate) lower_case_users: Gauge,
     pub(crate) last_reload_successful: Gauge,
-    /// 1 for each upstream that names models, but comes after one that takes all models.
-    pub(crate) hidden_upstreams: Family<UpstreamPair, Gauge>,
     /// 1 for each `match.upstream` pattern of the plan that matches no upstream.
     pub(crate) unmatched_quotas: Family<QuotaPattern, Gauge>,
     /// When the credential of each identity ends, and how often its renewal has failed. Set when the page is read.
@@ -103,13 +101,6 @@ pub(crate) struct Attempt {
     pub(crate) upstream: String,
     /// `answered`, `given_up`, or how it failed.
     pub(crate) outcome: &'static str,
-}
-
-/// An upstream, and the one that gets its requests.
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub(crate) struct UpstreamPair {
-    pub(crate) upstream: String,
-    pub(crate) behind: String,
 }
 
 /// A provider quota, and one of its `match.upstream` patterns.
@@ -167,7 +158,6 @@ impl Metrics {
             access_open: Gauge::default(),
             lower_case_users: Gauge::default(),
             last_reload_successful: Gauge::default(),
-            hidden_upstreams: Family::default(),
             unmatched_quotas: Family::default(),
             identity_expiry: Family::default(),
             identity_failures: Family::default(),
@@ -220,8 +210,6 @@ impl Metrics {
         r.register("lower_case_users", "1 if access.lower_case_users is on", self.lower_case_users.clone());
         let reload = "0 if the last reload of the configuration has failed";
         r.register("config_last_reload_successful", reload, self.last_reload_successful.clone());
-        let hidden = "1 if an upstream names models, but comes behind one that takes all models";
-        r.register("upstream_hidden", hidden, self.hidden_upstreams.clone());
         let unmatched = "1 if a match.upstream pattern of a limit matches no upstream of this gateway";
         r.register("quota_unmatched", unmatched, self.unmatched_quotas.clone());
         let refused =

@@ -5,9 +5,12 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::admission::engine::policy::{PriceList, find_plain_entry, strip_date};
+use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::plan::{CLASSES, Plan, PlanError, Price};
+use holdfast_proto::money::short_decimal;
 use holdfast_yaml::Node;
 
+use super::edit::with_entries;
 use super::{Review, format_first_names, line};
 
 /// Each class of tokens with the class whose price it has by default. A parent comes before its children.
@@ -20,14 +23,69 @@ const PARENTS: [(&str, &str); 6] = [
     ("audio_output", "output"),
 ];
 
+/// The keys of a price that have tables of further prices.
+const TABLES: [&str; 2] = ["when", "above"];
+
 fn price_of_class(price: &Price, class: &str) -> Option<u64> {
     CLASSES.iter().position(|known| *known == class).map(|at| price.classes()[at])
 }
 
 impl Review {
+    /// As [`with_entries`] for `document`, which is the text of this plan. If the mapping is a model's price, all that depends on an
+    /// edited class of tokens follows it. `values` gets the classes that do.
+    pub fn edit(
+        &self,
+        document: &str,
+        path: &[&str],
+        values: &mut BTreeMap<String, String>,
+    ) -> Option<String> {
+        self.add_following_classes(path, values);
+        let mut edited = with_entries(document, path, values)?;
+        let find_price = |plan: &Plan| match path {
+            ["prices", "models", key] => plan.prices.as_ref()?.models.get(*key).cloned(),
+            _ => None,
+        };
+        let after = Plan::parse(&edited).ok().as_ref().and_then(find_price);
+        let (Some(before), Some(after)) = (find_price(&self.plan), after) else { return Some(edited) };
+
+        // Callers choose the options and the length of a prompt. So these prices must not stay at the old level.
+        let mut tables = Vec::from_iter(
+            TABLES.into_iter().filter(|key| !values.contains_key(*key)).map(|key| [path, &[key]].concat()),
+        );
+        while let Some(table) = tables.pop() {
+            let mut scaled = BTreeMap::new();
+            for entry in self.find_node(&table).into_iter().flat_map(Node::entries) {
+                match entry.node.scalar() {
+                    Some(written) => {
+                        scaled.extend(
+                            self.scale(written, &entry.key, &before, &after)
+                                .map(|money| (entry.key.clone(), money)),
+                        );
+                    }
+                    None => tables.push([&table[..], &[&entry.key]].concat()),
+                }
+            }
+            if !scaled.is_empty() {
+                edited = with_entries(&edited, &table, &scaled)?;
+            }
+        }
+        Some(edited)
+    }
+
+    /// A price of a class in a table, changed in proportion to the model's own price of that class. `None` if it stays.
+    fn scale(&self, written: &str, class: &str, before: &Price, after: &Price) -> Option<String> {
+        let currency = self.plan.currency.as_deref()?;
+        let (old, new) = price_of_class(before, class)
+            .zip(price_of_class(after, class))
+            .filter(|(old, new)| old != new)?;
+        let amount = Plan::parse_amount(written, Unit::Micros, Some(currency)).ok()?;
+        let scaled = (u128::from(amount) * u128::from(new)).checked_div(old.into())?;
+        Some(format!("{} {currency}", short_decimal(scaled.try_into().ok()?)))
+    }
+
     /// Extends an edit of the mapping at `path`, if that is a model's price. A class that only repeats an edited class gets the same
     /// new value. Otherwise a new price of output would not apply to reasoning, which is most of a model's output.
-    pub fn add_following_classes(&self, path: &[&str], values: &mut BTreeMap<String, String>) {
+    fn add_following_classes(&self, path: &[&str], values: &mut BTreeMap<String, String>) {
         let ["prices", "models", key] = path else { return };
         let price = self.plan.prices.as_ref().and_then(|book| book.models.get(*key));
         let Some((price, written)) = price.zip(self.find_node(path)) else { return };
@@ -50,7 +108,7 @@ impl Review {
     /// The keys of the mapping at `path` that an edit with these values leaves as they are.
     pub fn list_kept_keys(&self, path: &[&str], values: &BTreeMap<String, String>) -> Vec<&str> {
         let keys = self.find_node(path).into_iter().flat_map(Node::entries).map(|entry| entry.key.as_str());
-        keys.filter(|key| !values.contains_key(*key)).collect()
+        keys.filter(|key| !values.contains_key(*key) && !TABLES.contains(key)).collect()
     }
 
     fn find_node(&self, path: &[&str]) -> Option<&Node> {

@@ -5,7 +5,8 @@
 use futures_util::future::try_join_all;
 use holdfast_client::{CallError, Client, v1};
 use holdfast_proto::ledger::limits::{PLAN_BYTES_MAX, PLANS_KEPT_MIN};
-use holdfast_proto::ledger::plan::{ParsedPlan, PlanError};
+use holdfast_proto::ledger::plan::{Limit, ParsedPlan, Period, Plan, PlanError};
+use holdfast_proto::words::Word;
 
 use super::freezes::{describe_ended_freezes, list_freezes, may_end_freezes};
 use super::orphans::describe_new_orphans;
@@ -16,47 +17,79 @@ use super::{gains, if_there};
 /// Roughly the most bytes of earlier plans that one review reads.
 const HISTORY_BYTES_MAX: usize = 4 * PLAN_BYTES_MAX;
 
-/// The warnings about replacing the active plan.
+/// The warnings about replacing the active plan. Each text continues a sentence that begins with "the plan".
 #[derive(Debug, Default)]
 pub struct ReplacementWarnings {
-    /// Each continues a sentence that begins with "the plan".
-    problems: Vec<String>,
+    /// Earlier publishes that it undoes.
+    pub undone: Vec<String>,
+    /// Tiers, overrides, labels and freezes that stop applying. They apply again under the earlier plan.
+    pub lifted: Vec<String>,
+    /// Balances that no plan brings back.
+    pub lost: Vec<v1::LimitLoss>,
+    others: Vec<String>,
 }
 
 impl ReplacementWarnings {
     /// Call this before `next` is published. A failed read becomes a warning, since it must not stop a publish.
     pub async fn find(client: &Client, next: v1::plan_ref::Plan) -> ReplacementWarnings {
-        let problems = list_problems(client, next).await.unwrap_or_else(|error| {
-            vec![format!("may undo an earlier change or end a freeze; the check has failed: {error}")]
-        });
-        ReplacementWarnings { problems }
+        list_problems(client, next).await.unwrap_or_else(|error| ReplacementWarnings {
+            others: vec![format!(
+                "may undo an earlier change or end a freeze; the check has failed: {error}"
+            )],
+            ..ReplacementWarnings::default()
+        })
+    }
+
+    /// The texts of `lost`.
+    pub fn describe_lost(&self) -> Vec<String> {
+        self.lost.iter().map(|loss| format!("ends {}, which {}", loss.limit, loss.text)).collect()
+    }
+
+    fn list(&self) -> Vec<String> {
+        [&self.undone[..], &self.describe_lost(), &self.lifted, &self.others].concat()
     }
 
     /// The warnings as findings about the whole document.
     pub fn findings(&self) -> Vec<PlanError> {
-        let finding =
-            |problem: &String| PlanError { line: 1, path: "document".to_owned(), problem: problem.clone() };
-        self.problems.iter().map(finding).collect()
+        self.list()
+            .into_iter()
+            .map(|problem| PlanError { line: 1, path: "document".to_owned(), problem })
+            .collect()
     }
 
     /// The warnings as text.
     pub fn sentences(&self) -> Vec<String> {
-        self.problems.iter().map(|problem| format!("the plan {problem}")).collect()
+        self.list().iter().map(|problem| format!("the plan {problem}")).collect()
     }
 }
 
-async fn list_problems(client: &Client, next: v1::plan_ref::Plan) -> Result<Vec<String>, CallError> {
-    let Some(stored) = if_there(client.plan(None).await)? else { return Ok(Vec::new()) };
+/// The lifetime budgets that get a period or another kind. Unlike other budgets, they may hold credits that were paid for.
+fn list_ended_lifetimes(before: &Plan, after: &Plan) -> Vec<v1::LimitLoss> {
+    let is_lifetime =
+        |limit: &Limit| limit.shape.calendar().is_some_and(|calendar| calendar.period == Period::Lifetime);
+    let ends =
+        |limit: &&Limit| is_lifetime(limit) && after.limit(&limit.id).is_some_and(|next| !is_lifetime(next));
+    let describe = |limit: &Limit| v1::LimitLoss {
+        limit: limit.id.to_string(),
+        unit: limit.unit.number(),
+        text: "is a lifetime budget: all its usage and grants are lost, also after a rollback".to_owned(),
+        ..Default::default()
+    };
+    before.limits.iter().filter(ends).map(describe).collect()
+}
+
+async fn list_problems(client: &Client, next: v1::plan_ref::Plan) -> Result<ReplacementWarnings, CallError> {
+    let Some(stored) = if_there(client.plan(None).await)? else { return Ok(ReplacementWarnings::default()) };
     let next = match next {
         v1::plan_ref::Plan::Document(document) => document,
-        v1::plan_ref::Plan::Generation(0) => return Ok(Vec::new()),
+        v1::plan_ref::Plan::Generation(0) => return Ok(ReplacementWarnings::default()),
         v1::plan_ref::Plan::Generation(generation) => match if_there(client.plan(Some(generation)).await)? {
             Some(earlier) => earlier.document,
-            None => return Ok(Vec::new()),
+            None => return Ok(ReplacementWarnings::default()),
         },
     };
     if next == stored.document {
-        return Ok(Vec::new());
+        return Ok(ReplacementWarnings::default());
     }
     let mut head = stored.head.unwrap_or_default();
     let earlier = load_earlier_plans(client, head.generation, stored.document.len()).await?;
@@ -72,16 +105,17 @@ async fn list_problems(client: &Client, next: v1::plan_ref::Plan) -> Result<Vec<
         }
         Some((describe_undone(&active.diff(&next), &history), active, next))
     });
-    let Some((mut problems, before, after)) = compared.await else { return Ok(Vec::new()) };
-    problems.extend(warn_of_plan(client, before.plan(), after.plan()).await);
-    problems.extend(describe_new_orphans(client, before.plan(), after.plan()).await?);
-    problems.extend(gains::warn_of_plan(client, before.plan(), after.plan()).await);
+    let Some((undone, before, after)) = compared.await else { return Ok(ReplacementWarnings::default()) };
+    let lost = list_ended_lifetimes(before.plan(), after.plan());
+    let mut lifted = describe_new_orphans(client, before.plan(), after.plan()).await?;
+    let mut others = Vec::from_iter(warn_of_plan(client, before.plan(), after.plan()).await);
+    others.extend(gains::warn_of_plan(client, before.plan(), after.plan()).await);
     if may_end_freezes(before.plan(), after.plan()) {
         let freezes = if_there(list_freezes(client).await)?.unwrap_or_default();
         let ended = run_blocking(move || Some(describe_ended_freezes(&freezes, before.plan(), after.plan())));
-        problems.extend(ended.await.unwrap_or_default());
+        lifted.extend(ended.await.unwrap_or_default());
     }
-    Ok(problems)
+    Ok(ReplacementWarnings { undone, lifted, lost, others })
 }
 
 /// The plans before the active one, newest first.

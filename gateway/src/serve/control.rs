@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{ServeError, addresses_of};
 use crate::config::GatewayConfig;
-use crate::metrics::{Metrics, UpstreamPair};
+use crate::metrics::Metrics;
 use crate::proxy::CurrentProxy;
 use crate::upstream::Upstreams;
 
@@ -58,22 +58,11 @@ impl Reloader {
         self.metrics.credential_refused.clear();
         self.metrics.upstream_failing.clear();
         tracing::info!(upstream = addresses_of(config), "the gateway has these upstreams now");
-        warn_of_hidden_upstreams(config, &self.metrics);
         Ok(())
     }
 
     /// Sets the metric that says whether the last reload has succeeded.
     pub fn report(&self, has_succeeded: bool) {
         self.metrics.last_reload_successful.set(has_succeeded.into());
-    }
-}
-
-/// Logs the upstreams that another one hides, and shows them in the metrics, where `holdfast doctor` finds them.
-pub(super) fn warn_of_hidden_upstreams(config: &GatewayConfig, metrics: &Metrics) {
-    metrics.hidden_upstreams.clear();
-    for hidden in config.list_hidden_upstreams() {
-        tracing::warn!("{hidden}");
-        let pair = UpstreamPair { upstream: hidden.name.to_owned(), behind: hidden.behind.to_owned() };
-        metrics.hidden_upstreams.get_or_create(&pair).set(1);
     }
 }

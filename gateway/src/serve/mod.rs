@@ -34,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::api::{self, JsonApi};
-use crate::config::{AccessMode, ConfigProblem, GatewayConfig};
+use crate::config::{ConfigProblem, GatewayConfig};
 use crate::envoy::{self, EnvoyState};
 use crate::http::{Listener, Paths};
 use crate::identity::{Credentials, OwnCertificates};
@@ -214,6 +214,7 @@ impl Gateway {
         let model_settings = watch::Sender::new(Arc::clone(proxy.services.model_settings()));
         // Resume batches and background responses before the reconciler starts, which would settle them as estimates.
         proxy::resume(&proxy.store);
+        accounting.spawn_until_stop(proxy.store.share_ids_secret().boxed());
         accounting.start(model_settings.subscribe(), credentials.clone());
         if let Some(token_verifier) = token_verifier {
             accounting.spawn_until_stop(token_verifier.follow_keys().map(drop).boxed());
@@ -308,10 +309,9 @@ fn set_build_info(config: &GatewayConfig, metrics: &Metrics) {
 
 /// Shows the settings in the metrics and in the log. `tls`: whether the ports have TLS.
 fn report_start(config: &GatewayConfig, metrics: &Metrics, listener: &TcpListener, tls: bool) {
-    metrics.access_open.set((config.access.mode == AccessMode::Open).into());
+    metrics.access_open.set(config.is_open().into());
     metrics.lower_case_users.set(config.access.lower_case_users.into());
     log_start(config, listener, tls);
-    control::warn_of_hidden_upstreams(config, metrics);
     metrics.last_reload_successful.set(1);
 }
 
@@ -321,7 +321,7 @@ fn log_start(config: &GatewayConfig, listener: &TcpListener, tls: bool) {
     let ledger = config.endpoints.join(",");
     let upstream = addresses_of(config);
     tracing::info!(%listen, ledger, upstream, tls, "the gateway is serving");
-    if config.access.mode == AccessMode::Open {
+    if config.is_open() {
         tracing::warn!(
             "access is open: /metrics, /openapi.json, /usage and Envoy's port need no credential; docs/operate/access.md says how \
              to close it (access.mode)"

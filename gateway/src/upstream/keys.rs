@@ -45,9 +45,9 @@ impl Key {
         [&state.current, &state.previous].iter().any(|key| has_secret(name, value, key.plain.as_bytes()))
     }
 
-    /// Reads the source again if it is a file. Returns whether the key has changed.
-    fn follow(&self, source: Source<'_>) -> bool {
-        let Source::File(file) = source else { return false };
+    /// Reads the source again if it is a file.
+    fn follow(&self, source: Source<'_>) {
+        let Source::File(file) = source else { return };
         let read = ApiKey::read(source);
         let mut state = self.0.write();
         let was_unreadable = std::mem::replace(&mut state.is_unreadable, read.is_err());
@@ -55,14 +55,12 @@ impl Key {
             Ok(key) if key != state.current => {
                 tracing::info!(file = %file.display(), "the gateway uses a new key for an upstream");
                 state.previous = std::mem::replace(&mut state.current, key);
-                return true;
             }
             Err(why) if !was_unreadable => {
                 tracing::warn!(why, "the gateway keeps the last key for an upstream")
             }
             _ => {}
         }
-        false
     }
 }
 
@@ -201,22 +199,12 @@ impl Upstream {
 }
 
 impl Upstreams {
-    /// Reads the files with API keys again, with blocking I/O. The secrets that sign the ids of stored objects do not
-    /// change.
+    /// Reads the files with API keys again, with blocking I/O.
     pub(crate) fn follow_keys(&self) {
         for upstream in &self.all {
             let Upstream { config, keys, .. } = upstream.as_ref();
-            let has_shared_key_changed = keys
-                .shared
-                .as_ref()
-                .zip(config.api_key_source())
-                .is_some_and(|(key, source)| key.follow(source));
-            if has_shared_key_changed && config.ids_secret_source().is_none() {
-                tracing::warn!(
-                    upstream = upstream.label(),
-                    "the earlier key also signs the ids of responses, files and batches, so they become invalid at the next reload or \
-                     restart; a key that changes needs `ids_secret_file` or `ids_secret_env`"
-                );
+            if let Some((key, source)) = keys.shared.as_ref().zip(config.api_key_source()) {
+                key.follow(source);
             }
             for ((_, secret), (_, source)) in keys.secret_headers.iter().zip(config.header_sources()) {
                 secret.follow(source);

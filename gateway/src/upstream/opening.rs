@@ -40,9 +40,10 @@ impl Upstreams {
                 .ids_secret()
                 .map_err(to_config_problem)?
                 .unwrap_or_else(|| self.own_secret.to_vec());
+            let is_configured = upstream_config.ids_secret_source().is_some();
             signers.push((
                 upstream_config.stores_responses(),
-                IdSigner { index, name: upstream_config.name.clone(), secret },
+                IdSigner { index, name: upstream_config.name.clone(), secret, is_configured },
             ));
             let mut new = Upstream::new(index, upstream_config).map_err(to_config_problem)?;
             new.open_identity(self.all.iter().chain(&all)).map_err(to_config_problem)?;
@@ -92,12 +93,15 @@ impl Upstreams {
                 earlier.successor.get_or_init(|| later);
             }
         }
-        for IdSigner { index, name, secret } in &next.signers {
-            if self.signers.iter().any(|earlier| earlier.index == *index && earlier.secret != *secret) {
+        for IdSigner { index, name, secret, .. } in &next.signers {
+            if self
+                .signers
+                .iter()
+                .any(|earlier| earlier.is_configured && earlier.index == *index && earlier.secret != *secret)
+            {
                 tracing::warn!(
                     upstream = name,
-                    "the secret for ids has changed, so callers cannot use the ids of responses, files and batches from before; \
-                     without `ids_secret_file` or `ids_secret_env`, this happens with each new API key"
+                    "the secret for ids has changed, so callers cannot use the ids of responses, files and batches from before"
                 );
             }
         }

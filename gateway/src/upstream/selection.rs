@@ -32,7 +32,7 @@ pub(crate) struct Upstreams {
     pub(crate) signers: Vec<IdSigner>,
     /// The names of all upstreams since the start, by index.
     pub(super) names: Vec<String>,
-    /// A random secret that signs ids for upstreams without a configured secret. No other gateway knows it.
+    /// A random secret that signs ids while there is no other one. No other gateway knows it.
     pub(super) own_secret: [u8; 32],
 }
 
@@ -43,6 +43,8 @@ pub(crate) struct IdSigner {
     pub(crate) index: usize,
     pub(crate) name: String,
     pub(crate) secret: Vec<u8>,
+    /// If not, the ledger's secret signs as soon as the gateway has it, and `secret` only checks earlier ids.
+    pub(crate) is_configured: bool,
 }
 
 /// The upstreams that a request is bound to, by their indexes.
@@ -356,24 +358,13 @@ mod tests {
             ("own", OpenAi, &["llama-*", "gpt-oss"]),
             ("spare", OpenAi, &["*"]),
         ]);
-        let hidden = |config: &GatewayConfig| {
-            Vec::from_iter(
-                config
-                    .list_hidden_upstreams()
-                    .iter()
-                    .map(|hidden| format!("{} {}", hidden.behind, hidden.name)),
-            )
-        };
-        assert_eq!(hidden(&config), ["router openai", "router own"]);
-        let mut behind_anthropic = config.clone();
-        behind_anthropic.upstreams[0].dialect = Anthropic;
-        behind_anthropic.upstreams[0].models_in_openai_api = vec!["claude-*".into()];
-        assert!(hidden(&behind_anthropic).is_empty());
-        config.upstreams[0].other_models = Some(false);
-        assert!(hidden(&config).is_empty());
-        for at in [0, 1, 3] {
-            config.upstreams[at].other_models = Some(true);
+        let mut as_spare = config.clone();
+        as_spare.upstreams[3].other_models = Some(false);
+        as_spare.upstreams[0].models.push("llama-3".into());
+        for (model, wanted) in [("llama-3", "router own spare"), ("llama-4", "own spare")] {
+            assert_eq!(chosen(&as_spare, Form::Chat, OpenAi, "/v1/x", Some(model)), wanted);
         }
+        config.upstreams[1].other_models = Some(true);
         for (form, dialect, model, wanted) in [
             (Form::Chat, OpenAi, "llama-3", "own"),
             (Form::Chat, OpenAi, "gpt-oss", "own"),

@@ -178,3 +178,29 @@ async fn a_plan_that_undoes_a_publish_gets_a_warning_before_and_after() {
         assert!(text.contains("undoes what") && text.contains("limits.person.amount"), "{text}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lifetime_budget_ends_only_by_force() {
+    let company = Company::new().await;
+    let publish = async |operation: &str, body: Value| {
+        let etag = company.get("/plan").await["etag"].as_str().unwrap().to_owned();
+        company.send(OPERATOR, operation, &[("if-match", &etag)], &body).await
+    };
+    let first = company.get("/plan").await["document"].as_str().unwrap().to_owned();
+    let with_credits = |every: &str, force: bool| {
+        let limit = format!(
+            "\nlimits:\n  credits: {{ scope: tenant, unit: tokens, period: {{ limit: 9, every: {every} }} }}\n"
+        );
+        json!({"document": first.replace("\nlimits:\n", &limit), "force": force})
+    };
+    let daily = with(200, &publish("PUT /plan", with_credits("day", false)).await)["generation"].clone();
+    with(200, &publish("PUT /plan", with_credits("lifetime", false)).await);
+    let next = json!({"document": with_credits("day", false)["document"]});
+    assert_eq!(
+        company.ask(200, OPERATOR, "POST /plan/diff", next).await["destructive"][0]["limit"],
+        "credits"
+    );
+    with(409, &publish("PUT /plan", with_credits("day", false)).await);
+    with(409, &publish("POST /plan/rollback", json!({"to": daily})).await);
+    with(200, &publish("PUT /plan", with_credits("day", true)).await);
+}

@@ -96,7 +96,12 @@ async fn a_team_without_its_required_label_is_told_and_counted() {
     let block = company.block(&noa, &key).await;
     assert!(block["cause"] == "rule" && block["message"].as_str().unwrap().contains("department"), "{block}");
     assert!(
-        company.gateway.get("/metrics", &[]).await.text.contains("holdfast_gateway_label_refusals_total 1")
+        company
+            .gateway
+            .get("/metrics", &[("authorization", &format!("Bearer {OPERATOR}"))])
+            .await
+            .text
+            .contains("holdfast_gateway_label_refusals_total 1")
     );
 }
 

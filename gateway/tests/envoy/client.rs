@@ -70,6 +70,7 @@ impl EnvoyClient {
     pub async fn start(world: &World, adjust: impl FnOnce(&mut GatewayConfig)) -> EnvoyClient {
         let config = world.config("a", |config| {
             config.envoy_listen = "127.0.0.1:0".into();
+            config.access.mode = holdfast_gateway::AccessMode::Open;
             config.envoy.deadline_ms = 10_000;
             adjust(config);
         });

@@ -35,7 +35,7 @@ async fn a_new_token_is_sent_and_ids_stay_valid_at_all_gateways() {
         let next = json!({"model": "large", "input": "More", "previous_response_id": made["id"]});
         assert_eq!(gateway.post(RESPONSES, &acme, &next).await.status, 200);
         let later = world.gateway(&format!("{name}-later"), files).await;
-        assert_eq!(later.post(RESPONSES, &acme, &next).await.status, if name == "with" { 200 } else { 404 });
+        assert_eq!(later.post(RESPONSES, &acme, &next).await.status, 200);
     }
 }
 

@@ -124,3 +124,28 @@ async fn no_other_route_tells_of_a_colleague_or_changes_her_reservation() {
         assert!(answer.text.contains(words), "{}", answer.text);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_of_another_site_cannot_use_a_gateway_that_needs_no_key() {
+    let world = World::new(&plan("", TOKENS)).await;
+    let gateway =
+        world.gateway("a", |config| config.cors_origins = vec!["http://localhost:3000".into()]).await;
+    let own = format!("http://{}", gateway.address);
+    for (headers, status) in [
+        (&[("origin", "https://shop.example")][..], 403),
+        (&[("origin", "null")], 403),
+        (&[("sec-fetch-site", "same-site")], 403),
+        (&[("host", "shop.example:8080"), ("origin", "http://shop.example:8080")], 403),
+        (&[("origin", "http://localhost:3000"), ("sec-fetch-site", "cross-site")], 200),
+        (&[("origin", own.as_str())], 200),
+        (&[("host", "localhost:8080")], 200),
+    ] {
+        let set = gateway.post("/admin/quota/set", headers, &json!({"tenantId": "acme", "used": 5})).await;
+        assert_eq!(set.status, status, "{headers:?}");
+        let headers = [headers, &[("x-tenant", "acme")]].concat();
+        let asked = gateway.post("/v1/chat/completions", &headers, &chat(json!({"max_tokens": 5}))).await;
+        assert_eq!(asked.status, status, "{headers:?}");
+    }
+    assert_eq!(gateway.get("/api/admin/keys", &[("host", "shop.example")]).await.status, 403);
+    assert_eq!(gateway.get("/console/", &[("sec-fetch-site", "cross-site")]).await.status, 200, "a link");
+}

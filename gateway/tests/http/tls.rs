@@ -32,6 +32,7 @@ async fn both_ports_need_tls_if_there_is_a_certificate() {
     let config = world.config("a", |config| {
         config.tls = Settings { cert, key, ..Settings::default() }.into();
         config.envoy_listen = "127.0.0.1:0".into();
+        config.access.mode = AccessMode::Open;
     });
     let gateway = Gateway::bind(config).await.unwrap();
     let (http, envoy) = (gateway.address().unwrap(), gateway.envoy_address().unwrap());

@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 
 use super::{LIMITS, assert_refused, upload};
 use crate::client::{Answer, chat};
+use crate::cluster::{Cluster, eventually};
 use crate::world::{RunningGateway, World, plan};
 
 const ACME: [(&str, &str); 1] = [("x-tenant", "acme")];
 
 fn both_apis(config: &mut GatewayConfig) {
     (config.upstream.dialect, config.response_pause_ms) = (Dialect::Both, 3_600_000);
-    // Any long variable can stand for a secret.
-    config.upstream.ids_secret_env = "PATH".into();
+    config.requests.shared_files = vec!["p".into()];
 }
 
 #[track_caller]
@@ -46,6 +46,7 @@ async fn a_line_that_names_stored_content_needs_the_longest_prompt_of_its_model(
     let allow_file_search = |config: &mut holdfast_gateway::GatewayConfig| {
         both_apis(config);
         config.requests.refuse_unpriced = false;
+        config.requests.shared_files = vec!["pmpt_1".into(), "vs_*".into()];
     };
     let gateways = [world.gateway("a", allow_file_search).await, world.gateway("b", allow_file_search).await];
     let line = |more: Value| {
@@ -127,4 +128,64 @@ async fn a_file_in_a_request_belongs_to_its_tenant() {
         }
     }
     assert_eq!(world.seen.count(), count);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_objects_of_the_providers_account_are_refused_unless_they_are_shared() {
+    let world = World::new(&plan("", LIMITS)).await;
+    let gateways = world
+        .gateways(|config| {
+            both_apis(config);
+            config.requests.refuse_unpriced = false;
+            config.requests.shared_files = vec!["vs_all".into()];
+        })
+        .await;
+    let search = |ids: Value| json!([{"type": "file_search", "vector_store_ids": ids}]);
+    let shell = |id: &str| {
+        let skills = json!([{"type": "skill_reference", "skill_id": id}]);
+        json!([{"type": "shell", "environment": {"type": "container_auto", "skills": skills}}])
+    };
+    for (field, value, status) in [
+        ("tools", search(json!(["vs_all", "vs_of_beta"])), 404),
+        ("input", json!([{"type": "additional_tools", "tools": search(json!(["vs_of_beta"]))}]), 404),
+        ("tools", shell("skill_of_beta"), 404),
+        ("prompt", json!({"id": "pmpt_of_beta"}), 404),
+        ("tools", search(json!(["vs_all"])), 200),
+        ("tools", shell("openai-spreadsheets"), 200),
+    ] {
+        let mut body = json!({"model": "large", "input": "Hello", "max_output_tokens": 16});
+        body[field] = value;
+        let answer = gateways.post("/v1/responses", &ACME, &body).await;
+        assert_eq!(answer.status, status, "{body}: {}", answer.text);
+    }
+    assert_eq!(world.seen.count(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ids_from_before_the_upgrade_stay_valid_and_later_ones_outlive_the_key() {
+    let rules_before = holdfast_proto::ledger::rules::IDS_SECRET - 1;
+    let mut world =
+        World::with(Cluster::found(1, |config| config.rules_version = rules_before), &plan("", LIMITS)).await;
+    let folder = tempfile::tempdir().unwrap();
+    let with_key = |key: &str| {
+        let file = folder.path().join(key);
+        std::fs::write(&file, key).unwrap();
+        move |config: &mut GatewayConfig| config.upstream.api_key_file = file
+    };
+    let continue_from = async |gateway: &RunningGateway, id: Option<&str>| {
+        let body =
+            json!({"model": "large", "input": "Hello", "max_output_tokens": 16, "previous_response_id": id});
+        gateway.post("/v1/responses", &ACME, &body).await
+    };
+    let first = world.gateway("a", with_key("sk-first-0123456789abcdef")).await;
+    let earlier = id_of(&continue_from(&first, None).await);
+
+    world.upgrade().await;
+    let second = world.gateway("b", with_key("sk-second-0123456789abcdef")).await;
+    eventually("both gateways sign alike", async || {
+        let later = id_of(&continue_from(&first, Some(&earlier)).await);
+        (continue_from(&second, Some(&later)).await.status == 200).then_some(())
+    })
+    .await;
+    id_of(&continue_from(&first, Some(&earlier)).await);
 }

@@ -90,8 +90,10 @@ impl Provider {
 }
 
 async fn gateway(world: &World, name: &str, upstreams: Vec<Upstream>) -> RunningGateway {
-    let adjust =
-        |config: &mut GatewayConfig| (config.upstream, config.upstreams) = (Upstream::default(), upstreams);
+    let adjust = |config: &mut GatewayConfig| {
+        (config.upstream, config.upstreams) = (Upstream::default(), upstreams);
+        config.requests.shared_files = vec!["pmpt_1".into()];
+    };
     world.gateway(name, adjust).await
 }
 

@@ -223,7 +223,7 @@ async fn a_session_outlasts_its_token_and_cannot_renew_itself() {
     until(&company.gateway, &token, 401, "expired").await;
     company.key_by(&mut ada, json!({"name": "own"})).await;
 
-    let (session, ledger) = (ada.0["holdfast_session0"].clone(), &company.world.ledger);
+    let (session, ledger) = (ada.secret(), &company.world.ledger);
     assert_eq!(ask(&company.gateway, &session).await.status, 401);
     for token in [session.clone(), token, String::new()] {
         assert_refused(
@@ -278,17 +278,14 @@ async fn claims_come_from_userinfo_if_it_is_about_the_same_person() {
 async fn until_the_upgrade_is_finished_the_cookie_has_the_token() {
     let mut company = Company::modern(Some(11)).await;
     let early = company.signed_in(json!({"sub": "ada", "tenant": "acme"})).await;
-    assert!(early.0["holdfast_session0"].starts_with("ey"));
+    assert!(early.secret().starts_with("ey"));
     assert_eq!(company.by_role("operator", "POST /people/ada/freeze").await.status, 501);
     company.world.upgrade().await;
     eventually("the cookie still counts", async || {
         (early.clone().me(&company.gateway, &[CONSOLE]).await.status == 200).then_some(())
     })
     .await;
-    assert!(
-        company.signed_in(json!({"sub": "ada", "tenant": "acme"})).await.0["holdfast_session0"]
-            .starts_with("hfs_")
-    );
+    assert!(company.signed_in(json!({"sub": "ada", "tenant": "acme"})).await.secret().starts_with("hfs_"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_proto::ledger::credential::Holder;
 use http_body_util::Empty;
 use hyper_util::rt::TokioExecutor;
@@ -24,11 +27,41 @@ async fn sent_back(page: &str) -> String {
     http.get(page.parse().unwrap()).await.unwrap().headers()["location"].to_str().unwrap().to_owned()
 }
 
-/// Keeps cookies, and follows no redirect by itself.
+/// Keeps cookies and the session key, and follows no redirect by itself.
 #[derive(Clone, Default)]
-pub(super) struct Browser(pub(super) BTreeMap<String, String>);
+pub(super) struct Browser(pub(super) BTreeMap<String, String>, Option<String>);
+
+fn make_cipher(key: &[u8]) -> LessSafeKey {
+    LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).unwrap())
+}
+
+/// The cookie and the session key of a browser that has this credential.
+pub(super) fn make_session(secret: &str) -> (String, String) {
+    let mut bytes = secret.as_bytes().to_vec();
+    make_cipher(&[7; 32]).seal_in_place_append_tag(Nonce::from(&[0; 12]), Aad::empty(), &mut bytes).unwrap();
+    (format!("holdfast_session0={}", URL_SAFE_NO_PAD.encode(bytes)), URL_SAFE_NO_PAD.encode([7; 32]))
+}
 
 impl Browser {
+    /// The credential in a short session.
+    pub(super) fn secret(&self) -> String {
+        let cipher = make_cipher(&URL_SAFE_NO_PAD.decode(self.1.as_ref().unwrap()).unwrap());
+        let mut bytes = URL_SAFE_NO_PAD.decode(&self.0["holdfast_session0"]).unwrap();
+        String::from_utf8(
+            cipher.open_in_place(Nonce::from(&[0; 12]), Aad::empty(), &mut bytes).unwrap().to_vec(),
+        )
+        .unwrap()
+    }
+
+    /// Where an answer leads, without the session key, which the page keeps.
+    fn follow(&mut self, answer: &Answer) -> String {
+        let location = answer.headers["location"].to_str().unwrap();
+        let Some((page, fragment)) = location.split_once("#session=") else { return location.to_owned() };
+        let (key, view) = fragment.split_once(';').unwrap();
+        self.1 = Some(key.to_owned());
+        format!("{page}#{view}").trim_end_matches('#').to_owned()
+    }
+
     pub(super) async fn send(
         &mut self,
         gateway: &RunningGateway,
@@ -39,13 +72,19 @@ impl Browser {
     ) -> Answer {
         let cookies =
             self.0.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("; ");
-        let headers = [headers, &[("cookie", cookies.as_str())]].concat();
+        let key = self.1.clone().unwrap_or_else(|| "1".to_owned());
+        let headers =
+            headers.iter().map(|header| if *header == CONSOLE { (CONSOLE.0, key.as_str()) } else { *header });
+        let headers = Vec::from_iter(headers.chain([("cookie", cookies.as_str())]));
         let answer = read(
             gateway
                 .send(method, path, &headers, if body.is_null() { String::new() } else { body.to_string() })
                 .await,
         )
         .await;
+        if let Some(key) = answer.headers.get(CONSOLE.0) {
+            self.1 = Some(key.to_str().unwrap().to_owned());
+        }
         for line in answer.headers.get_all("set-cookie").into_iter().map(|line| line.to_str().unwrap()) {
             let (name, value) = line.split(';').next().unwrap().split_once('=').unwrap();
             assert!(line.contains("; HttpOnly") && name.len() + value.len() < 4_096, "{line}");
@@ -64,7 +103,7 @@ impl Browser {
     async fn open(&mut self, gateway: &RunningGateway, path: &str) -> String {
         let answer = self.send(gateway, "GET", path, &[], Value::Null).await;
         assert_eq!(answer.headers["cache-control"], "no-store");
-        answer.headers["location"].to_str().unwrap().to_owned()
+        self.follow(&answer)
     }
 
     /// Goes to the provider. Returns the path and the query with which it sends the browser back.
@@ -95,12 +134,17 @@ async fn the_code_flow_gives_a_small_session_that_any_gateway_takes() {
         browser.sign_in(gateway, "?return=%2Fconsole%2F%23%2Fuser%3Fq%3Dzo%C3%AB").await,
         "/console/#/user?q=zo%C3%AB"
     );
-    assert!(browser.0.len() == 1 && browser.0["holdfast_session0"].len() < 100);
+    assert!(browser.0.len() == 1 && browser.0["holdfast_session0"].len() < 200);
     let mut copy = browser.clone();
 
     let other = world.gateway("two", |config| trust(config, provider)).await;
     let me = browser.me(&other, &[CONSOLE]).await;
     assert!(me.status == 200 && me.text.contains("oidc:ada"), "{}", me.text);
+    // Another service on this host gets the cookie, but not the session key.
+    let bearer = format!("Bearer {}", browser.0["holdfast_session0"]);
+    let mut thief = Browser(browser.0.clone(), None);
+    assert_eq!(thief.me(gateway, &[CONSOLE, ("authorization", &bearer)]).await.status, 401);
+    assert_eq!(thief.me(gateway, &[(CONSOLE.0, &make_session("").1)]).await.status, 401);
     // The cookie is no credential elsewhere.
     for (method, path) in
         [("POST", "/v1/chat/completions"), ("GET", "/api/quota/acme"), ("GET", "/api/usage/rows")]
@@ -146,7 +190,7 @@ async fn a_browser_finds_the_console_also_under_a_prefix() {
         let mut browser = Browser::default();
         let mut open = async |path: &str| {
             let answer = browser.send(gateway, "GET", path, headers, Value::Null).await;
-            answer.headers["location"].to_str().unwrap().to_owned()
+            browser.follow(&answer)
         };
         assert_eq!(open("/console/callback").await, "/llm/console/?sign_in_error=stale_attempt");
         let callback = sent_back(&open("/console/sign-in?return=/console/%23/mine").await).await;

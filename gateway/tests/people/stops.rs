@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::front::FRONT;
 use super::lives::{now_s, until};
-use super::session::{Browser, CONSOLE};
+use super::session::{Browser, CONSOLE, make_session};
 use super::{Company, LIMITS, ask, trust};
 use crate::api::reservations::new_id;
 use crate::client::{chat, read};
@@ -25,9 +25,9 @@ async fn ways_in(
     (tenant, user): (&str, &str),
 ) -> String {
     let (world, bearer) = (&company.world, format!("Bearer {secret}"));
-    let cookie = format!("holdfast_session0={secret}");
+    let (cookie, key) = make_session(secret);
     let headers = if secret.starts_with("hfs_") {
-        [("cookie", cookie.as_str()), CONSOLE]
+        [("cookie", cookie.as_str()), (CONSOLE.0, key.as_str())]
     } else {
         [("authorization", bearer.as_str()), CONSOLE]
     };
@@ -118,7 +118,7 @@ async fn what_is_stopped_stays_stopped_on_a_later_route_and_after_a_restart() {
         company.world.set_key(&given_id, &given, holder).await;
         let new_token =
             |tenant| company.provider.token(json!({"sub": user, "tenant": tenant, "iat": now_s() + 30}));
-        let session = browser.0["holdfast_session0"].clone();
+        let session = browser.secret();
         let secrets =
             [own, given, company.provider.token(claims), session, new_token("acme"), new_token("joined")];
         let all: Vec<_> =

@@ -40,7 +40,7 @@ async fn a_stored_prompt_names_the_model() {
     let limits =
         "  money: { scope: tenant, unit: micros, period: { limit: 1000000, every: day } }\nprices:\n";
     let world = World::new(&plan("", &format!("{limits}{prices}"))).await;
-    let gateway = world.gateway("a", |_| {}).await;
+    let gateway = world.gateway("a", |config| config.requests.shared_files = vec!["pmpt_*".into()]).await;
     let body = json!({"prompt": {"id": "pmpt_1"}, "max_output_tokens": 20});
     let answer = gateway.post("/v1/responses", &[("x-tenant", "acme")], &body).await;
     assert_eq!(answer.status, 200, "{}", answer.text);

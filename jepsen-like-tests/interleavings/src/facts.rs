@@ -272,9 +272,8 @@ fn write_route(text: &mut String, route: &Route) {
         let most: Vec<_> = most.iter().map(|(unit, amount)| format!("{unit}: {amount}")).collect();
         let _ = writeln!(text, "    {key}: {{ {} }}", most.join(", "));
     }
-    if let Some(after_ms) = route.settle_unknown_after_ms {
-        let _ = writeln!(text, "    settle_unknown_after: {after_ms}ms");
-    }
+    let after = route.settle_unknown_after_ms.map_or("never".to_owned(), |after_ms| format!("{after_ms}ms"));
+    let _ = writeln!(text, "    settle_unknown_after: {after}");
     if let Some(rollout) = route.rollout.document() {
         let _ = writeln!(text, "    rollout: {rollout}");
     }

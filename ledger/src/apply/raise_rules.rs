@@ -41,6 +41,7 @@ impl Book {
         if raised {
             // The content of cached admission paths depends on the rules version.
             self.derived.paths.invalidate();
+            self.reindex_unknowns();
             self.begin_usage_record();
         }
         raised

@@ -254,7 +254,14 @@ fn route_facts(route: &Route) -> Facts {
     ] {
         put(&mut facts, key, Some(format!("{ms} ms")));
     }
-    put(&mut facts, "settle_unknown_after", route.settle_unknown_after_ms.map(|ms| format!("{ms} ms")));
+    put(
+        &mut facts,
+        "settle_unknown_after",
+        route.settle_unknown_after_ms.map(|ms| match ms {
+            super::route::NEVER_MS => "never".to_owned(),
+            ms => format!("{ms} ms"),
+        }),
+    );
     put(&mut facts, "priority", Some(route.priority));
     let rollout = match route.rollout {
         Rollout::Shadow => "shadow".to_owned(),

@@ -26,7 +26,8 @@ pub struct Route {
     pub usage_deadline_ms: u64,
     /// Longest usage deadline that a renew may ask for, ms from the renewal.
     pub usage_deadline_ms_max: u64,
-    /// How long usage stays unknown before it is settled as held, ms; `None`: until a receipt comes.
+    /// How long usage stays unknown before it is settled as held, ms; `None`: the plan does not say. See
+    /// [`Route::find_unknown_ms_max`].
     pub settle_unknown_after_ms: Option<u64>,
     /// How long an estimated settlement can be corrected, ms from the settlement.
     pub correction_window_ms: u64,
@@ -47,6 +48,20 @@ pub struct Route {
     pub on_unavailable: OnUnavailable,
     /// Bounds on emergency shards; `None`: the route has none.
     pub emergency: Option<Emergency>,
+}
+
+/// The value `never` of `settle_unknown_after`.
+pub(crate) const NEVER_MS: u64 = u64::MAX;
+
+/// The default of `settle_unknown_after`. Until then, a gateway that restarts can settle with what it knows, and needs no correction.
+const SETTLE_UNKNOWN_AFTER_MS: u64 = 5 * 60_000;
+
+impl Route {
+    /// How long usage stays unknown before it is settled as held, ms. `None`: until a settlement comes.
+    pub fn find_unknown_ms_max(&self, rules_version: u32) -> Option<u64> {
+        let by_default = (rules_version >= crate::rules::SETTLED_UNKNOWNS).then_some(SETTLE_UNKNOWN_AFTER_MS);
+        self.settle_unknown_after_ms.or(by_default).filter(|after_ms| *after_ms != NEVER_MS)
+    }
 }
 
 /// Bounds on a route's emergency shards.

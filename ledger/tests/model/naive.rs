@@ -121,7 +121,7 @@ impl Model {
         let unknown_ms = now - known.unknown_at_ms.unwrap_or(known.receipt.expires_at_ms);
         let slots: Vec<_> =
             known.held_legs(&self.units).filter(|(key, _)| self.units[key] == Unit::Slots).cloned().collect();
-        if known.route.settle_unknown_after_ms.is_some_and(|after_ms| unknown_ms >= after_ms) {
+        if unknown_ms >= known.route.settle_unknown_after_ms.unwrap_or(5 * 60_000) {
             self.reservations[at].settled_as_held = true;
             self.end_with(at, known.receipt.reserved.with(Unit::Slots, 0), true);
             self.seen.insert("settled as held");

@@ -102,11 +102,28 @@ impl Folder {
         }
     }
 
+    /// Removes the backup before the one of `newest_s`, if it came less than `every_s` after its own predecessor. Otherwise extra
+    /// backups would push out the older ones.
+    pub(crate) fn remove_extra(&self, newest_s: u64, every_s: u64) -> io::Result<()> {
+        let mut times = self.list_times()?;
+        times.retain(|at_s| *at_s < newest_s);
+        let [.., before_s, extra_s] = times[..] else { return Ok(()) };
+        // It may be the last backup of another ledger with the same cluster id.
+        let find_record = |at_s| self.head(at_s).map(|head| head.record);
+        if extra_s - before_s < every_s && find_record(extra_s) == find_record(newest_s) {
+            RealDisk::new(&self.path)?.remove(&self.name(extra_s))?;
+        }
+        Ok(())
+    }
+
     /// Removes this node's oldest backups until `keep` are left. The one of `newest_s` stays, also if a wrong clock gave others a
-    /// later time.
+    /// later time. So do those of another ledger with the same cluster id: a node that has lost its disk may have begun a new one.
     pub(crate) fn prune(&self, newest_s: u64, keep: u64) -> io::Result<()> {
         let disk = RealDisk::new(&self.path)?;
-        let others = self.list_times()?.into_iter().rev().filter(|at_s| *at_s != newest_s);
+        let find_record = |at_s: u64| self.head(at_s).map_or(0, |head| head.record);
+        let of_this_ledger = [0, find_record(newest_s)];
+        let times = self.list_times()?.into_iter().rev();
+        let others = times.filter(|at_s| *at_s != newest_s && of_this_ledger.contains(&find_record(*at_s)));
         let kept = usize::try_from(keep.saturating_sub(1)).unwrap_or(usize::MAX);
         for at_s in others.skip(kept) {
             disk.remove(&self.name(at_s))?;
@@ -155,12 +172,12 @@ pub fn newest_in(directory: &Path) -> Result<(PathBuf, Vec<BackupError>), Backup
             Err(error) => return Err(error),
         }
     }
-    backups.sort();
+    // A ledger is identified by its cluster id together with the id of its usage record. Without a record id (0), it is empty or
+    // very old. So any other backup of that cluster is better.
+    backups.sort_by_cached_key(|(at_ms, (_, record), path)| (*record != 0, *at_ms, path.clone()));
     let refused = |why: &str| BackupError::Refused(format!("{} has {why}", directory.display()));
     let mut newest =
         BTreeMap::from_iter(backups.iter().map(|(_, cluster, path)| (cluster, path.display().to_string())));
-    // A ledger is identified by its cluster id together with the id of its usage record. A backup without a record id
-    // (0) does not count as a further ledger if another backup of that cluster has one.
     newest.retain(|(cluster, record), _| {
         *record != 0 || !backups.iter().any(|(_, other, _)| other.0 == *cluster && other.1 != 0)
     });

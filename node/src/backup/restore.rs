@@ -122,7 +122,7 @@ fn write_rows(
         if record.bytes() > record.bytes_max() {
             return Err(io::Error::other(format!(
                 "the usage record of the backup needs more than the {} bytes that this node keeps, so its oldest rows would be \
-                 removed. Raise usage.bytes_max",
+                 removed. Use a larger disk, or raise usage.bytes_max",
                 record.bytes_max()
             )));
         }

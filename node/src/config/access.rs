@@ -17,6 +17,9 @@ pub struct AccessPolicy {
     /// An admin's certificate whose expiry the metrics show; empty: none. It gives no access.
     #[serde(default)]
     pub watched_cert: std::path::PathBuf,
+    /// Whether a closed node may serve its peers without TLS beyond loopback. Whoever reaches that port can change the ledger.
+    #[serde(default)]
+    pub peers_without_tls: bool,
     /// Whether the names of users are put into ASCII lower case.
     #[serde(default)]
     pub lower_case_users: bool,
@@ -26,8 +29,10 @@ pub struct AccessPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessMode {
-    /// Calls need no role. Everybody who reaches the ports may do everything.
+    /// Open, but only on loopback. A node with another address does not start.
     #[default]
+    Auto,
+    /// Calls need no role. Everybody who reaches the ports may do everything.
     Open,
     /// Calls need a role.
     Closed,

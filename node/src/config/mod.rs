@@ -78,6 +78,9 @@ pub struct NodeConfig {
     /// Most entries on one page of a list. Tests set a smaller one, so that few entries make several pages.
     #[serde(skip, default = "page_entries")]
     pub page_entries_max: usize,
+    /// Whether the node listens on `peer`. `holdfast up` has no peers.
+    #[serde(skip, default = "has_peers")]
+    pub has_peers: bool,
     /// How far the node's clock seems to be ahead, ms. Not 0 only in tests.
     #[serde(skip)]
     pub clock_ahead_ms: i64,
@@ -85,6 +88,10 @@ pub struct NodeConfig {
 
 fn newest_rules() -> u32 {
     holdfast_ledger::rules::RULES_VERSION_MAX
+}
+
+fn has_peers() -> bool {
+    true
 }
 
 fn page_entries() -> usize {
@@ -188,7 +195,7 @@ pub struct QueueBounds {
 pub struct UsagePolicy {
     /// By their age, ms.
     pub retention_ms: u64,
-    /// By the size of all segments. 0: a quarter of the disk.
+    /// By the size of all segments. 0: as much as the disk has room for.
     pub bytes_max: u64,
     /// How long a booking can be taken back, ms.
     pub reversal_window_ms: u64,
@@ -288,6 +295,7 @@ impl Default for NodeConfig {
             oidc: holdfast_oidc::Settings::default(),
             rules_version: newest_rules(),
             page_entries_max: page_entries(),
+            has_peers: has_peers(),
             clock_ahead_ms: 0,
         }
     }

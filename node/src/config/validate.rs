@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use holdfast_config::Findings;
 use holdfast_proto::limits::BATCH_COMMANDS_MAX;
 
-use super::{Address, Listen, Member, NodeConfig, filter};
+use super::{AccessMode, Address, Listen, Member, NodeConfig, filter};
 use crate::limits::{
     CLUSTER_ID_BYTES_MAX, CONNECTIONS_CEILING, ELECTION_MS_CEILING, ELECTION_PER_HEARTBEAT_MIN,
     ENTRIES_UNDER_WAY_CEILING, HEARTBEAT_MS_FLOOR, MEMBERS_MAX, MESSAGE_BYTES_CEILING, MESSAGE_BYTES_FLOOR,
@@ -30,9 +30,7 @@ pub(super) fn check(config: &NodeConfig, findings: &mut Findings) {
     check.check_usage(config);
     check.check_history_and_webhooks(config);
     check.check_backups(config);
-    if let Err(problem) = config.access.admin_hash() {
-        check.report("access.admin_hash", problem);
-    }
+    check.check_access(config);
 }
 
 struct Validator<'a> {
@@ -95,6 +93,36 @@ impl Validator<'_> {
                 let problem = format!("is {shown}, the same as {other}.listen; each needs its own port");
                 self.report(&format!("{name}.listen"), problem);
             }
+        }
+    }
+
+    /// A node never opens itself to the network by default.
+    fn check_access(&mut self, config: &NodeConfig) {
+        if let Err(problem) = config.access.admin_hash() {
+            self.report("access.admin_hash", problem);
+        }
+        let is_exposed = |port: &Listen| port.listen.parse::<Address>().is_ok_and(|at| !at.is_loopback());
+        let ports = [("client", &config.client), ("peer", &config.peer), ("http", &config.http)];
+        match config.access.mode {
+            AccessMode::Auto => {
+                if let Some((name, _)) = ports.into_iter().find(|(_, port)| is_exposed(port)) {
+                    let problem = format!(
+                        "must be written, since other machines can reach {name}.listen. Write access.mode = \"closed\" \
+                         (docs/operate/access.md), or \"open\" to let everybody who reaches the node do everything"
+                    );
+                    self.report("access.mode", problem);
+                }
+            }
+            AccessMode::Closed
+                if is_exposed(&config.peer) && config.tls.is_empty() && !config.access.peers_without_tls =>
+            {
+                self.report(
+                    "peer.listen",
+                    "has no TLS, so everybody who reaches it can change the ledger. Set up TLS (docs/operate/tls.md), or write \
+                     access.peers_without_tls = true if only the nodes reach this port",
+                );
+            }
+            AccessMode::Closed | AccessMode::Open => {}
         }
     }
 

@@ -258,6 +258,18 @@ pub const BACKUP_RECORDS_PER_LOOK: u64 = 1 << 14;
 /// How often the schedule checks whether a backup is due and can begin.
 pub const BACKUP_DUE_POLL: Duration = Duration::from_millis(250);
 
+/// The shortest time from one backup to an extra one.
+pub const BACKUP_REST_MIN: Duration = Duration::from_secs(5);
+
+/// After a backup, the node waits this many times its duration before it takes an extra one. So many changes cost it little.
+pub const BACKUP_REST_PER_WORK: u32 = 20;
+
+/// How long a stopping node waits for its last backup.
+pub const BACKUP_AT_STOP_MAX: Duration = Duration::from_secs(20);
+
+/// How much of that time it waits for a leader, and for the leader's last entries.
+pub const BACKUP_CATCH_UP_AT_STOP: Duration = Duration::from_secs(2);
+
 /// The pause after a scheduled backup has failed. It doubles with each further failure.
 pub const BACKUP_RETRY_MIN: Duration = Duration::from_secs(10);
 

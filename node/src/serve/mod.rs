@@ -47,7 +47,7 @@ use openraft_rt::watch::WatchReceiver;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use self::backup_schedule::run_backup_schedule;
+use self::backup_schedule::BackupTask;
 use self::clients::Clients;
 use self::data::DataDirectory;
 use self::history::History;
@@ -99,6 +99,7 @@ impl From<StartMode> for StartOptions {
 pub struct Running {
     node: TokioNode,
     clients: Clients,
+    backups: BackupTask,
     raft: RaftThread,
     runtime: Runtime,
     history: History,
@@ -192,7 +193,7 @@ impl Running {
         });
 
         // Start the backups, the usage index and the ports for clients. After a failure, stop Raft and the history.
-        runtime_handle.spawn(run_backup_schedule(Arc::clone(&cx), config.backup.clone()).boxed());
+        let backups = BackupTask::spawn(runtime_handle, Arc::clone(&cx), config.backup.clone());
         runtime_handle.spawn(crate::api::announce_expiring_keys(Arc::clone(&cx)).boxed());
         let node_for_index = node.clone();
         let indexing =
@@ -212,7 +213,7 @@ impl Running {
 
         let Addresses { client, peer, http } = &addresses;
         tracing::info!(node = config.node_id, cluster = config.cluster_id, client, peer, http, "serving");
-        Ok(Running { node, clients, raft, runtime, history, indexing, data, metrics })
+        Ok(Running { node, clients, backups, raft, runtime, history, indexing, data, metrics })
     }
 
     /// How many members this node knows, with itself.
@@ -270,7 +271,7 @@ impl Running {
     /// # Errors
     /// The node had failed before. Its removal from the cluster is no failure.
     pub fn stop(self) -> Result<(), Fatal> {
-        let Running { node, clients, raft, runtime, history, indexing, data, .. } = self;
+        let Running { node, clients, backups, raft, runtime, history, indexing, data, .. } = self;
         let failure = node.watch_fatal().borrow_watched().clone();
         // A fatal error is already in the log, with its reason.
         tracing::info!("stopping");
@@ -280,6 +281,9 @@ impl Running {
                 node.hand_over().await;
             }
             clients.drain(DRAIN_TIMEOUT).await;
+            if failure.is_none() {
+                backups.finish().await;
+            }
         };
         runtime.block_on(drained.boxed());
         stop_raft(raft);

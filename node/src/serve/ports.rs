@@ -9,7 +9,7 @@ use crate::config::{Listen, NodeConfig};
 #[derive(Debug)]
 pub struct Ports {
     pub(super) client: TcpListener,
-    pub(super) peer: TcpListener,
+    pub(super) peer: Option<TcpListener>,
     pub(super) http: TcpListener,
     addresses: Addresses,
 }
@@ -32,11 +32,14 @@ impl Ports {
     /// A port cannot be bound. The error names its configuration key and address.
     pub fn bind(config: &NodeConfig) -> Result<Ports, Fatal> {
         let client = bind("client.listen", &config.client)?;
-        let peer = bind("peer.listen", &config.peer)?;
+        let peer = config.has_peers.then(|| bind("peer.listen", &config.peer)).transpose()?;
         let http = bind("http.listen", &config.http)?;
         let addresses = Addresses {
             client: advertised_address("client.listen", &config.client, &client)?,
-            peer: advertised_address("peer.listen", &config.peer, &peer)?,
+            peer: match &peer {
+                Some(peer) => advertised_address("peer.listen", &config.peer, peer)?,
+                None => config.peer.listen.clone(),
+            },
             http: advertised_address("http.listen", &config.http, &http)?,
         };
         Ok(Ports { client, peer, http, addresses })

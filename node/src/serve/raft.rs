@@ -38,7 +38,7 @@ pub(super) fn claim_directory(
 
 /// How the node and its peers reach each other.
 pub(super) struct PeerPort {
-    pub(super) listener: std::net::TcpListener,
+    pub(super) listener: Option<std::net::TcpListener>,
     pub(super) acceptor: Acceptor,
     pub(super) transport: GrpcTransport,
 }

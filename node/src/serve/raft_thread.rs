@@ -37,14 +37,14 @@ impl RaftThread {
         acceptor: Acceptor,
     ) -> Result<(TokioNode, Self), StartError> {
         let seeds = parts.mode.peers();
-        Self::start_with_seeds(parts, seeds, listener, acceptor).await
+        Self::start_with_seeds(parts, seeds, Some(listener), acceptor).await
     }
 
     /// As [`RaftThread::start`], with the seeds of [`start_with_seeds`].
     pub(super) async fn start_with_seeds(
         parts: NodeParts,
         seeds: Vec<String>,
-        listener: std::net::TcpListener,
+        listener: Option<std::net::TcpListener>,
         acceptor: Acceptor,
     ) -> Result<(TokioNode, Self), StartError> {
         let (started_tx, started) = oneshot::channel();
@@ -82,10 +82,19 @@ impl RaftThread {
 
 async fn serve(
     node: TokioNode,
-    listener: std::net::TcpListener,
+    listener: Option<std::net::TcpListener>,
     acceptor: Acceptor,
     stop: oneshot::Receiver<()>,
 ) -> io::Result<()> {
+    let stopping = async {
+        // A dropped `RaftThread` stops the node too.
+        let _ = stop.await;
+        node.shutdown().await;
+    };
+    let Some(listener) = listener else {
+        stopping.await;
+        return Ok(());
+    };
     listener.set_nonblocking(true)?;
     let incoming = Incoming::new(TcpListener::from_std(listener)?, acceptor, PEER_HANDSHAKES_MAX);
     let (served_tx, served) = oneshot::channel::<()>();
@@ -99,15 +108,10 @@ async fn serve(
         // A dropped sender stops the server too.
         let _ = served.await;
     });
-    let stopping = async {
-        // A dropped `RaftThread` stops the node too.
-        let _ = stop.await;
-        node.shutdown().await;
-        drop(served_tx);
-    };
     let serving = tokio::spawn(serving);
     let abort = serving.abort_handle();
     stopping.await;
+    drop(served_tx);
     // Peers never close their connections, so do not wait for that.
     abort.abort();
     match serving.await {

@@ -34,9 +34,11 @@ impl<R: AsyncRuntime> RowRepair<R> {
             // Do the disk work, and find out which rows are missing.
             let record = Arc::clone(&self.record);
             let now_ms = self.shared.replica.clock_ms();
+            let needed_bytes = self.shared.disk_usage.last().map_or(0, |usage| usage.needed_bytes);
             let tidy = move || {
                 record.segments.close_left()?;
                 record.write_old(now_ms)?;
+                record.fit_to_disk(needed_bytes);
                 record.remove_old(now_ms)?;
                 let oldest_ms = record.segments.time_of(record.kept().start).unwrap_or(now_ms);
                 record.span_ms.store(now_ms.saturating_sub(oldest_ms), Ordering::Relaxed);

@@ -19,21 +19,36 @@ use crate::limits::{
     USAGE_BLOCK_AGE_MS, USAGE_BLOCK_BYTES, USAGE_BLOCKS_WAITING_MAX, USAGE_BYTES_ON_UNKNOWN_DISK,
     USAGE_SEGMENT_AGE_MS, USAGE_SEGMENT_BYTES,
 };
-use crate::storage::Disk;
 use crate::storage::usage::{Appender, Block, Numbers, SegmentBounds, Segments, without};
+use crate::storage::{Disk, DiskSpace};
 
 /// How long rows are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// By their age, ms.
     pub age_ms: u64,
-    /// By the size of all segments. 0: a quarter of the disk.
+    /// By the size of all segments. 0: as much as the disk has room for.
     pub bytes_max: u64,
 }
 
 impl Default for Retention {
     fn default() -> Self {
         Retention { age_ms: 400 * 24 * 3_600_000, bytes_max: 0 }
+    }
+}
+
+impl Retention {
+    /// The size at which the oldest segments are removed. `bytes` is their size now, and `needed_bytes` the free space that the log and
+    /// the next snapshot need.
+    pub(super) fn compute_bytes_max(self, space: Option<DiskSpace>, bytes: u64, needed_bytes: u64) -> u64 {
+        if self.bytes_max > 0 {
+            return self.bytes_max;
+        }
+        let Some(DiskSpace { free_bytes, total_bytes }) = space else { return USAGE_BYTES_ON_UNKNOWN_DISK };
+        // Twice the need, since a backup or a received snapshot can come at the same time. The rest is for indexes.
+        let spare_bytes = needed_bytes.saturating_mul(2).saturating_add(total_bytes / 20);
+        // Another program that fills the disk must not push out all rows.
+        bytes.saturating_add(free_bytes).saturating_sub(spare_bytes).max(total_bytes / 4)
     }
 }
 
@@ -73,6 +88,9 @@ impl UnwrittenRows {
 pub struct UsageRecord {
     cluster_id: String,
     pub(crate) retention: Retention,
+    pub(super) disk: Arc<dyn Disk>,
+    /// See [`UsageRecord::bytes_max`].
+    pub(super) bytes_max: AtomicU64,
     pub(crate) segments: Arc<Segments>,
     pub(crate) bounds: SegmentBounds,
     waiting: Mutex<UnwrittenRows>,
@@ -92,20 +110,19 @@ pub struct UsageRecord {
 
 impl UsageRecord {
     /// Opens the record in a data directory.
-    pub fn open(disk: Arc<dyn Disk>, cluster_id: &str, mut retention: Retention) -> io::Result<UsageRecord> {
-        if retention.bytes_max == 0 {
-            retention.bytes_max =
-                disk.space()?.map_or(USAGE_BYTES_ON_UNKNOWN_DISK, |space| space.total_bytes / 4);
-        }
+    pub fn open(disk: Arc<dyn Disk>, cluster_id: &str, retention: Retention) -> io::Result<UsageRecord> {
+        let segments = Arc::new(Segments::open(Arc::clone(&disk))?);
+        let bytes_max = retention.compute_bytes_max(disk.space()?, segments.bytes(), 0);
         // Retention removes whole segments, so each is a small part of what is kept.
         let bounds = SegmentBounds {
-            bytes: USAGE_SEGMENT_BYTES.min(retention.bytes_max / 16),
+            bytes: USAGE_SEGMENT_BYTES.min(bytes_max / 16),
             age_ms: USAGE_SEGMENT_AGE_MS.min(retention.age_ms / 16),
         };
-        let segments = Arc::new(Segments::open(disk)?);
         Ok(UsageRecord {
             cluster_id: cluster_id.to_owned(),
             retention,
+            disk,
+            bytes_max: AtomicU64::new(bytes_max),
             appender: Mutex::new(Appender::new(Arc::clone(&segments), bounds)),
             segments,
             bounds,
@@ -212,7 +229,7 @@ impl UsageRecord {
 
     /// The size at which the oldest segments are removed.
     pub fn bytes_max(&self) -> u64 {
-        self.retention.bytes_max
+        self.bytes_max.load(Ordering::Relaxed)
     }
 
     /// The block with a row. `None`: this node does not have the row.

@@ -32,10 +32,19 @@ pub(crate) fn blocks_to_copy(record: &UsageRecord, numbers: Numbers) -> io::Resu
 }
 
 impl UsageRecord {
+    /// Lets the record's maximum size follow the free space. `needed_bytes`: what the log and the next snapshot need of that.
+    pub(crate) fn fit_to_disk(&self, needed_bytes: u64) {
+        // After an error, the last size stays. A write will get the same error.
+        if let Ok(space) = self.disk.space() {
+            let bytes_max = self.retention.compute_bytes_max(space, self.bytes(), needed_bytes);
+            self.bytes_max.store(bytes_max, Ordering::Relaxed);
+        }
+    }
+
     /// Removes the oldest segments while they are too old at `now_ms`, or the record is too large.
     pub(crate) fn remove_old(&self, now_ms: u64) -> io::Result<()> {
         while let Some(oldest) = self.segments.oldest() {
-            let is_too_large = self.bytes() > self.retention.bytes_max;
+            let is_too_large = self.bytes() > self.bytes_max();
             // A segment is as old as its last row. If that row is missing, use the first row after the gap.
             let row_after_gap = self
                 .missing(oldest.end - 1..u64::MAX)
@@ -50,8 +59,8 @@ impl UsageRecord {
             // Count every early removal, but warn only about the first one.
             if !is_old && is_too_large && self.removed_early.fetch_add(1, Ordering::Relaxed) == 0 {
                 tracing::warn!(
-                    bytes_max = self.retention.bytes_max,
-                    "the usage record is full, so rows are removed before usage.retention_ms ends; raise usage.bytes_max, or export them"
+                    bytes_max = self.bytes_max(),
+                    "the usage record is full, so rows are removed before usage.retention_ms ends; see docs/operate/alerts.md#holdfastusagerecordfull"
                 );
             }
             self.segments.remove_before(oldest.end)?;
@@ -93,6 +102,17 @@ mod tests {
             appender.append(&block).unwrap();
         }
         record
+    }
+
+    #[test]
+    fn the_record_takes_the_disk_except_what_the_log_needs() {
+        let bytes_max = |bytes, free_bytes| {
+            let space = crate::storage::DiskSpace { free_bytes, total_bytes: 20_000 };
+            Retention::default().compute_bytes_max(Some(space), bytes, 500)
+        };
+        assert_eq!(bytes_max(13_000, 6_500), 17_500, "a third of the disk is free");
+        assert_eq!(bytes_max(17_000, 1_500), 16_500, "the log has grown");
+        assert_eq!(bytes_max(6_000, 0), 5_000, "another program has filled the disk");
     }
 
     #[test]

@@ -150,6 +150,7 @@ fn every_problem_of_content_is_said_at_once() {
         "node_id",
         "data_dir",
         "log_level",
+        "access.mode",
         "client.advertise",
         "peer.advertise",
         "peer.listen",
@@ -310,4 +311,19 @@ fn every_list_can_be_set() {
     use holdfast_config::Configuration;
     let sample = NodeConfig::sample().to_table().to_string();
     assert!(!sample.contains("[]"), "{sample}");
+}
+
+#[test]
+fn a_node_is_never_open_to_the_network_by_default() {
+    for port in ["client", "peer", "http"] {
+        let exposed = format!("{port}.listen = \"10.0.0.1:7000\"\n");
+        assert_eq!(wrong_keys(&exposed, &[], []), ["access.mode"]);
+        assert!(load(&exposed, [], [flag("access.mode", "open")]).is_ok());
+        assert_eq!(load(&exposed, [], [flag("access.mode", "closed")]).is_ok(), port != "peer");
+    }
+    let closed = "peer.listen = \"node-1.internal:7421\"\naccess.mode = \"closed\"\n";
+    assert!(problems(closed)[0].contains("access.peers_without_tls = true"));
+    for safe in ["access.peers_without_tls = true", "tls = { ca = \"a\", cert = \"b\", key = \"c\" }"] {
+        assert!(load(&format!("{closed}{safe}"), [], []).is_ok(), "{safe}");
+    }
 }

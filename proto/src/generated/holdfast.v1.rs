@@ -18026,7 +18026,7 @@ pub mod registry_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// For gateways, and only for the spaces `running_work` and `stored_objects`. Reads are linearizable.
+    /// For gateways, and only for the spaces that they own. Reads are linearizable.
     #[derive(Debug, Clone)]
     pub struct RegistryClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -18227,7 +18227,7 @@ pub mod registry_server {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
-    /// For gateways, and only for the spaces `running_work` and `stored_objects`. Reads are linearizable.
+    /// For gateways, and only for the spaces that they own. Reads are linearizable.
     #[derive(Debug)]
     pub struct RegistryServer<T> {
         inner: Arc<T>,

@@ -15,6 +15,10 @@ tests:
       - { series: 'holdfast_disk_free_bytes{job="holdfast", instance="a"}', values: "50000000000-1000x300" }
       - { series: 'holdfast_disk_hangs{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_disk_low{job="holdfast", instance="a"}', values: "0x300" }
+      - { series: 'holdfast_usage_bytes{job="holdfast", instance="a"}', values: "100x300" }
+      - { series: 'holdfast_usage_bytes_max{job="holdfast", instance="a"}', values: "1000x300" }
+      - { series: 'holdfast_usage_span_seconds{job="holdfast", instance="a"}', values: "4320000x300" }
+      - { series: 'holdfast_usage_retention_seconds{job="holdfast", instance="a"}', values: "34560000x300" }
       - { series: 'holdfast_usage_removed_early_total{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_usage_rows_missing{job="holdfast", instance="a"}', values: "900-1x300" }
       - { series: 'holdfast_usage_rows_copied_total{job="holdfast", instance="a"}', values: "0+1x300" }
@@ -384,6 +388,38 @@ tests:
         exp_samples:
           - { labels: '{upstream="short"}', value: 1 }
           - { labels: '{upstream="never"}', value: 1 }
+
+  # The usage record has room for 25 more days. No alert if it has 33, if the retention ends first, if it is half a day old, or empty.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_usage_bytes{job="holdfast", instance="soon"}', values: "800x70" }
+      - { series: 'holdfast_usage_bytes_max{job="holdfast", instance="soon"}', values: "1000x70" }
+      - { series: 'holdfast_usage_span_seconds{job="holdfast", instance="soon"}', values: "8640000x70" }
+      - { series: 'holdfast_usage_retention_seconds{job="holdfast", instance="soon"}', values: "34560000x70" }
+      - { series: 'holdfast_usage_bytes{job="holdfast", instance="later"}', values: "750x70" }
+      - { series: 'holdfast_usage_bytes_max{job="holdfast", instance="later"}', values: "1000x70" }
+      - { series: 'holdfast_usage_span_seconds{job="holdfast", instance="later"}', values: "8640000x70" }
+      - { series: 'holdfast_usage_retention_seconds{job="holdfast", instance="later"}', values: "34560000x70" }
+      - { series: 'holdfast_usage_bytes{job="holdfast", instance="fits"}', values: "950x70" }
+      - { series: 'holdfast_usage_bytes_max{job="holdfast", instance="fits"}', values: "1000x70" }
+      - { series: 'holdfast_usage_span_seconds{job="holdfast", instance="fits"}', values: "33696000x70" }
+      - { series: 'holdfast_usage_retention_seconds{job="holdfast", instance="fits"}', values: "34560000x70" }
+      - { series: 'holdfast_usage_bytes{job="holdfast", instance="young"}', values: "500x70" }
+      - { series: 'holdfast_usage_bytes_max{job="holdfast", instance="young"}', values: "1000x70" }
+      - { series: 'holdfast_usage_span_seconds{job="holdfast", instance="young"}', values: "43200x70" }
+      - { series: 'holdfast_usage_retention_seconds{job="holdfast", instance="young"}', values: "34560000x70" }
+      - { series: 'holdfast_usage_bytes{job="holdfast", instance="empty"}', values: "0x70" }
+      - { series: 'holdfast_usage_bytes_max{job="holdfast", instance="empty"}', values: "1000x70" }
+      - { series: 'holdfast_usage_span_seconds{job="holdfast", instance="empty"}', values: "0x70" }
+      - { series: 'holdfast_usage_retention_seconds{job="holdfast", instance="empty"}', values: "34560000x70" }
+    promql_expr_test:
+      - eval_time: 65m
+        expr: count by (alertname) (ALERTS{alertname="HoldfastUsageRecordFillsUp", alertstate="firing", instance="soon"})
+        exp_samples:
+          - { labels: '{alertname="HoldfastUsageRecordFillsUp"}', value: 1 }
+      - eval_time: 65m
+        expr: ALERTS{alertname="HoldfastUsageRecordFillsUp", instance!="soon"}
+        exp_samples: []
 
   # Everything else.
   - interval: 15s

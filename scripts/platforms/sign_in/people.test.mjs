@@ -31,7 +31,8 @@ async function readCookies(person) {
   return cookies.map(({ name, value }) => `${name}=${value}`).join("; ");
 }
 
-const fetchMe = (cookies) => fetch(`${GATEWAY}/api/me`, { headers: { Cookie: cookies, "X-Holdfast-Console": "1" } });
+const readSession = async (person) => ({ Cookie: await readCookies(person), ...(await person.sessionHeader()) });
+const fetchMe = (headers) => fetch(`${GATEWAY}/api/me`, { headers });
 const holdfast = (...options) => JSON.parse(execFileSync("holdfast", ["--json", ...options]));
 
 for (const { account, role, tenant = null, tenants = [], groups = [] } of [
@@ -44,7 +45,7 @@ for (const { account, role, tenant = null, tenants = [], groups = [] } of [
   test(`${account} gets the role ${role} ${tenant ? `in the team ${tenant}` : "without a team"}`, async () => {
     const person = await signIn(account);
     await person.arrives(/^(Mine|Overview)$/);
-    const me = await (await fetchMe(await readCookies(person))).json();
+    const me = await (await fetchMe(await readSession(person))).json();
     assert.deepEqual([me.name, me.role, me.tenant, me.leads], [`oidc:${account}@my.internal`, role, tenant, { tenants, groups }]);
     await person.leaves();
   });
@@ -85,12 +86,12 @@ for (const account of ["guest", "newcomer"]) {
 test("signing out ends the session in Holdfast, but not at the provider", async () => {
   const sam = await signIn("sam");
   await sam.arrives("Mine");
-  const cookies = await readCookies(sam);
-  assert.equal((await fetchMe(cookies)).status, 200);
+  const session = await readSession(sam);
+  assert.equal((await fetchMe(session)).status, 200);
   await sam.press("Sign out");
   await sam.arrives("Sign in");
   assert.equal(await readCookies(sam), "");
-  await eventually(async () => assert.equal((await fetchMe(cookies)).status, 401));
+  await eventually(async () => assert.equal((await fetchMe(session)).status, 401));
 
   await sam.find("link", "Sign in with your company account").click();
   await sam.arrives("Mine");

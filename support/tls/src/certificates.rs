@@ -120,7 +120,7 @@ impl Certificates {
         if shared.has_list() {
             let revoked = shared
                 .parse_revocation_list(&list)
-                .map_err(|problem| TlsError::new(&settings.crl, problem))?;
+                .map_err(|problem| TlsError::new(&settings.list_path(), problem))?;
             shared.revocations.replace(Ok(revoked));
         }
         report_permissions(&settings.key);
@@ -230,13 +230,14 @@ impl CertificateStore {
         }
     }
 
+    /// A list that no setting names may come later.
     pub(crate) fn has_list(&self) -> bool {
-        !self.settings.crl.as_os_str().is_empty()
+        !self.settings.crl.as_os_str().is_empty() || self.settings.list_path().exists()
     }
 
     /// The contents of the file with the revocation list, or why it cannot be read.
     pub(crate) fn read_list(&self) -> Result<Vec<u8>, String> {
-        read(&self.settings.crl, LIST_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))
+        read(&self.settings.list_path(), LIST_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))
     }
 
     fn parse_revocation_list(&self, list: &Result<Vec<u8>, String>) -> Result<RevokedCertificates, String> {
@@ -270,8 +271,8 @@ impl CertificateStore {
             ));
         }
         if let Some(problem) = self.revocations.problem(now_s) {
-            let file = self.settings.crl.display();
-            notices.push(format!("The file {file} {problem}. Replace it (docs/operate/tls.md)"));
+            let file = self.settings.list_path();
+            notices.push(format!("The file {} {problem}. Replace it (docs/operate/tls.md)", file.display()));
         }
         notices
     }

@@ -28,7 +28,7 @@ pub struct ServerSettings {
     pub cert: PathBuf,
     /// As [`Settings::key`].
     pub key: PathBuf,
-    /// The revocation lists of the authorities (PEM). Empty: no certificate is refused before it expires.
+    /// The revocation lists of the authorities (PEM). Empty: the file beside `ca` with the extension `crl`, if it exists.
     pub crl: PathBuf,
     /// As [`Settings::mode`].
     pub mode: Mode,
@@ -97,6 +97,11 @@ impl ServerSettings {
     /// Whether no file is named, so that connections have no TLS.
     pub fn is_empty(&self) -> bool {
         self.files().is_empty() && self.crl.as_os_str().is_empty()
+    }
+
+    /// The file with the revocation lists.
+    pub(crate) fn list_path(&self) -> PathBuf {
+        if self.crl.as_os_str().is_empty() { self.ca.with_extension("crl") } else { self.crl.clone() }
     }
 
     /// As [`Settings::problems`].

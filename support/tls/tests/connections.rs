@@ -248,7 +248,8 @@ async fn new_files_are_used_for_new_connections_and_broken_ones_are_not() {
 async fn a_revoked_certificate_ends_its_open_connections_and_gets_no_new_one() {
     let site = Site::new("prod");
     let own = site.files(Role::Node, "3", Validity::days(100));
-    let files = ServerSettings { crl: site.authority.list(), ..own.clone().into() };
+    // No setting names the list.
+    let files = ServerSettings::from(own.clone());
     let node = Certificates::open(&files, Some(Peer::node("prod", 3))).unwrap();
     let port = acceptor(&node, Callers::Everybody);
     assert!(!node.misses_revocations());

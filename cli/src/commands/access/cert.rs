@@ -121,13 +121,13 @@ pub fn run(settings: &Settings, command: Command) -> Outcome {
             show(settings, &format!("the authority of cluster {cluster}"), &files.dir, &issued, next)
         }
         Command::Node { id, addresses, files } => {
-            let next = "Copy both files, ca.pem and ca.crl to the node, and name them in its configuration: tls.cert, tls.key, tls.ca \
-                        and tls.crl.";
+            let next = "Copy both files, ca.pem and ca.crl to the node, and name them in its configuration: tls.cert, tls.key and \
+                        tls.ca.";
             sign(settings, Role::Node, &id.to_string(), &addresses.address, &files, SERVER_DAYS, next)
         }
         Command::Gateway { name, addresses, files } => {
             let next = "Copy both files, ca.pem and ca.crl to the gateway, and name them in its configuration: ledger.cert, \
-                        ledger.key, ledger.ca and ledger.crl; for its callers also tls.cert and tls.key.";
+                        ledger.key and ledger.ca; for its callers also tls.cert and tls.key.";
             sign(settings, Role::Gateway, &name, &addresses.address, &files, SERVER_DAYS, next)
         }
         Command::Person { name, role, files } => {
@@ -155,7 +155,7 @@ fn revoke(settings: &Settings, certificates: &[String], directory: &Path) -> Out
             text += &format!("{when}: the certificate {} of {holder}\n", of.serial);
         }
         text + &format!(
-            "\nCopy {} to every node and gateway, over the file that tls.crl and ledger.crl name. Within seconds, they refuse these \
+            "\nCopy {} to every node and gateway, over the earlier one. Within seconds, they refuse these \
              certificates and end their connections. For a new certificate with a new key, repeat the command that made the old one.\n",
             list.display()
         )

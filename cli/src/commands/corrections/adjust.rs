@@ -117,7 +117,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
 
 impl What {
     /// The amount that was typed, if the adjustment has one.
-    fn amounts(&self) -> impl Iterator<Item = &Amount> {
+    fn amounts(&self) -> impl Iterator<Item = &Amount> + Clone {
         let What { grant, take, charge, correct, set_used, boost, end_boost: _ } = self;
         [grant, take, charge, correct, set_used, boost].into_iter().flatten()
     }

@@ -222,7 +222,8 @@ fn an_update_removes_twins_only_when_no_gateway_needs_them() {
     let list = home.folder.path().join("list.json");
     std::fs::write(&list, json!({"gpt-5.4": price, "gpt-5.4-2026-03-05": price}).to_string()).unwrap();
     let update = || {
-        let result = home.ask(&["prices", "update", "--from", list.to_str().unwrap()]).document();
+        let result =
+            home.ask(&["prices", "update", "--replace=*", "--from", list.to_str().unwrap()]).document();
         home.await_cost(&secret, "gpt-5.4-2026-03-05", cost_of(7_000_000, 9_000_000));
         json!([result["changed"], result["removed"], result["applied"]])
     };
@@ -241,7 +242,8 @@ fn an_update_brings_output_max_only_after_the_upgrade() {
     let list = home.folder.path().join("list.json");
     std::fs::write(&list, json!({"own": price}).to_string()).unwrap();
     let update = || {
-        let result = home.ask(&["prices", "update", "--from", list.to_str().unwrap()]).document();
+        let result =
+            home.ask(&["prices", "update", "--replace=*", "--from", list.to_str().unwrap()]).document();
         json!([result["changed"], result.to_string().contains("output_max 4096")])
     };
     assert_eq!(update(), json!([1, false]));
@@ -265,7 +267,8 @@ fn an_update_warns_that_a_new_entry_may_rename_a_balance() {
     let price = json!({"litellm_provider": "openai", "mode": "chat", "input_cost_per_token": 7e-6, "output_cost_per_token": 9e-6});
     let list = home.folder.path().join("list.json");
     std::fs::write(&list, json!({"own": price}).to_string()).unwrap();
-    let update = || home.ask(&["prices", "update", "--from", list.to_str().unwrap()]).document();
+    let update =
+        || home.ask(&["prices", "update", "--replace=*", "--from", list.to_str().unwrap()]).document();
     assert!(update()["warnings"].to_string().contains("starts again from zero"));
     assert!(update()["warnings"].is_null());
 }
@@ -281,9 +284,10 @@ fn an_import_keeps_final_and_a_maximum_that_the_list_lacks() {
     let list = home.folder.path().join("list.json");
     std::fs::write(&list, json!({"own": price, "own-2026-01-31": price}).to_string()).unwrap();
     let _up = home.start(home.up("sk"));
-    home.ask(&["prices", "import", list.to_str().unwrap(), "--into", plan.to_str().unwrap()]).document();
+    home.ask(&["prices", "import", "--replace=*", list.to_str().unwrap(), "--into", plan.to_str().unwrap()])
+        .document();
     assert_eq!(
-        std::fs::read_to_string(&plan).unwrap(),
+        crate::prices::read_without_marks(&plan),
         format!("{head}{}", entries.replace("1 USD", "7 USD"))
     );
 }

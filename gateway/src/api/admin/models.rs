@@ -64,7 +64,7 @@ documents! {
         /// The patterns of the models that it serves. Empty: all
         models: Vec<String> = upstream.config.models.clone(),
         /// Whether it leaves the models that other upstreams name to them
-        other_models: bool = upstream.config.other_models == Some(true),
+        other_models: bool = upstream.config.takes_only_other_models(),
         aliases: Vec<String> = upstream.config.aliases.keys().cloned().collect(),
         /// Whether a model has opened one of its circuit breakers at this gateway, and no model has answered since
         failing: bool = upstream.is_shown_as_failing(),
@@ -144,7 +144,7 @@ fn describe_entry(policy: &Policy, key: &str, price: &Price) -> Model {
         own: true,
         priced_as: Some(key.to_owned()),
         price: Some(TokenPrices::of(price)),
-        guessed: policy.model_settings().is_guessed(key) && !is_free(price),
+        guessed: policy.is_guessed(key) && !is_free(price),
         further: list_further_prices(price),
     }
 }

@@ -18,7 +18,7 @@ use super::effect::{Stopped, list_stopped_balances};
 use super::fields::optional_name;
 use super::problem::{Answer, Problem, allow_not_found};
 use super::reply::TaggedReply;
-use crate::review::edit::{with_entries, write_value, write_word};
+use crate::review::edit::{write_value, write_word};
 use crate::review::{ReplacementWarnings, Review, problems};
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
@@ -127,8 +127,7 @@ pub(super) async fn edit(_: &Call, PlanEdit { document, path, set }: PlanEdit) -
     let mut values = set.into_iter().map(|(key, value)| (key, write(value))).collect();
     let edited = run_blocking(move || {
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
-        Review::of(&document)?.add_following_classes(&path, &mut values);
-        with_entries(&document, &path, &values)
+        Review::of(&document)?.edit(&document, &path, &mut values)
     });
     let edited =
         edited.await?.ok_or("this place of the plan cannot be changed here; edit the plan's text")?;
@@ -202,7 +201,9 @@ pub(super) async fn diff(call: &Call, Comparison { document, from, to }: Compari
     let warnings = run_blocking(move || Some(Review::of(&document?)?.list_edit_warnings(&before))).await?;
     let mut warnings = warnings.unwrap_or_default();
     if from == 0 && !diff.same_content {
-        warnings.extend(ReplacementWarnings::find(&call.client, target).await.findings());
+        let mut replacement = ReplacementWarnings::find(&call.client, target).await;
+        diff.losses.append(&mut replacement.lost);
+        warnings.extend(replacement.findings());
     }
     Ok(PlanDiff::of(&diff, effect, &warnings))
 }
@@ -225,8 +226,9 @@ pub(super) struct NewPlan {
 pub(super) async fn apply(call: &Call, NewPlan { document, force }: NewPlan) -> Answer<TaggedReply<Changed>> {
     let actor = call.actor()?;
     parse_valid_plan(&document).await?;
-    publish(call, v1::plan_ref::Plan::Document(document.clone()), |generation| {
-        call.client.publish_plan(&document, Some(generation), force.unwrap_or(false), actor.as_str())
+    let force = force.unwrap_or(false);
+    publish(call, v1::plan_ref::Plan::Document(document.clone()), force, |generation| {
+        call.client.publish_plan(&document, Some(generation), force, actor.as_str())
     })
     .await
 }
@@ -239,7 +241,7 @@ pub(super) struct Rollback {
 
 pub(super) async fn roll_back(call: &Call, Rollback { to }: Rollback) -> Answer<TaggedReply<Changed>> {
     let actor = call.actor()?;
-    publish(call, v1::plan_ref::Plan::Generation(to), |generation| {
+    publish(call, v1::plan_ref::Plan::Generation(to), false, |generation| {
         call.client.roll_back_plan(to, Some(generation), actor.as_str())
     })
     .await
@@ -249,6 +251,7 @@ pub(super) async fn roll_back(call: &Call, Rollback { to }: Rollback) -> Answer<
 async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
     call: &Call,
     next: v1::plan_ref::Plan,
+    force: bool,
     write: impl Fn(u64) -> W,
 ) -> Answer<TaggedReply<Changed>> {
     if !call.has_condition() {
@@ -256,7 +259,12 @@ async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
             "send If-Match with the ETag of GET /api/admin/plan, or for the first plan If-None-Match: *";
         return Err(Problem::new(StatusCode::PRECONDITION_REQUIRED, "condition_needed", detail));
     }
-    let warnings = ReplacementWarnings::find(&call.client, next).await.sentences();
+    let replacement = ReplacementWarnings::find(&call.client, next).await;
+    if !force && let Some(lost) = replacement.describe_lost().first() {
+        let detail = format!("the plan {lost}. If you want that, publish its document with `force`");
+        return Err(Problem::new(StatusCode::CONFLICT, "destructive", &detail));
+    }
+    let warnings = replacement.sentences();
     let read = || async {
         let known = call.client.plans().await?;
         Ok(CurrentVersion {

@@ -116,12 +116,14 @@ pub(super) async fn finish(
         let tokens = verifier.redeem_tokens(&attempt, code, client_secret.as_deref()).await?;
         let (session, life) =
             super::exchange::exchange_token(&api, verifier, &tokens.id, &tokens.access).await?;
-        site.set_session(&request, &session, life, &mut answer);
+        let key = site.begin_session(&request, &session, life, &mut answer);
 
         // The cookie also has the page to return to, in Base64.
         let return_to =
             return_address(&String::from_utf8_lossy(&URL_SAFE_NO_PAD.decode(return_to).unwrap_or_default()));
-        Ok(format!("{}{return_to}", site.prefix(&request)))
+        // The page takes the key from the start of the fragment, which a browser sends to no server.
+        let (page, view) = return_to.split_once('#').unwrap_or((&return_to, ""));
+        Ok(format!("{}{page}#session={key};{view}", site.prefix(&request)))
     };
     let next = redirect(signing_in.await, site.prefix(&request));
     (answer, next)

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 use super::JsonApi;
 use crate::answer::ErrorAnswer;
-use crate::identity::site::Site;
+use crate::identity::site::{CONSOLE, Site};
 use crate::limits::KEY_SESSION_LIFE;
 
 pub(super) fn routes() -> Router<Arc<JsonApi>> {
@@ -51,7 +51,7 @@ async fn describe(State(api): State<Arc<JsonApi>>) -> Json<Value> {
     Json(json!({ "provider": provider, "key": true, "dev": config.dev_identity, "demo": config.demo_data }))
 }
 
-/// Sets the session cookie. The body has either `link`, the secret of a one-time link, or `key`, which is an API key or
+/// Begins a session. The body has either `link`, the secret of a one-time link, or `key`, which is an API key or
 /// a token of the identity provider.
 async fn sign_in(
     State(api): State<Arc<JsonApi>>,
@@ -59,7 +59,6 @@ async fn sign_in(
     body: Result<Bytes, BytesRejection>,
 ) -> Result<(StatusCode, HeaderMap), ErrorAnswer> {
     let site = Site::from_config(&api.config);
-    let mut answer = HeaderMap::new();
     site.check_console(&request)?;
     // The parser's own error could repeat the key.
     let body: Value = body.ok().and_then(|body| serde_json::from_slice(&body).ok()).unwrap_or_default();
@@ -67,13 +66,12 @@ async fn sign_in(
     // Sign in with a one-time link.
     if let Some(secret) = body["link"].as_str() {
         let visitor = api.credentials.visitor_by_secret(secret).await?;
-        site.set_session(
+        return Ok(begin_session(
+            &site,
             &request,
             &link::redeem(&visitor, &api.client).await?,
             KEY_SESSION_LIFE,
-            &mut answer,
-        );
-        return Ok((StatusCode::NO_CONTENT, answer));
+        ));
     }
 
     // Sign in with an API key or a token. `verifier` is set only for a token.
@@ -95,8 +93,16 @@ async fn sign_in(
             .map_err(|failed| ErrorAnswer::unauthenticated(&failed.1))?,
         None => (key.to_owned(), KEY_SESSION_LIFE),
     };
-    site.set_session(&request, &secret, life, &mut answer);
-    Ok((StatusCode::NO_CONTENT, answer))
+    Ok(begin_session(&site, &request, &secret, life))
+}
+
+fn begin_session(site: &Site, request: &HeaderMap, secret: &str, life: Duration) -> (StatusCode, HeaderMap) {
+    let mut answer = HeaderMap::new();
+    if let Ok(mut key) = HeaderValue::try_from(site.begin_session(request, secret, life, &mut answer)) {
+        key.set_sensitive(true);
+        answer.insert(CONSOLE, key);
+    }
+    (StatusCode::NO_CONTENT, answer)
 }
 
 async fn sign_out(
@@ -111,6 +117,6 @@ async fn sign_out(
         Some(secret) => _ = link::end(&api, &secret).await,
         None => {}
     }
-    site.set_session(&request, "", Duration::ZERO, &mut answer);
+    site.end_session(&request, &mut answer);
     Ok((StatusCode::NO_CONTENT, answer))
 }

@@ -23,7 +23,7 @@ use super::size::Size;
 use crate::limits::BODY_FIELDS_MAX;
 
 pub(crate) use key_paths::KeyPath;
-pub(super) use scan::{FILE_IDS, is_address_member};
+pub(super) use scan::{FILE_IDS, OBJECT_IDS, is_address_member};
 
 /// A value of this size is not copied when the body is written. Smaller ones cost less to copy than to send apart.
 const PIECE_BYTES_MIN: usize = 4 << 10;
@@ -227,7 +227,7 @@ impl Body {
         self.0.get(field)?.outline.as_deref()
     }
 
-    /// False if a field certainly has no id of a file, and need not be read again.
+    /// False if a field certainly has no id of a file or a similar object, and need not be read again.
     pub(super) fn may_have_file_id(&self, field: &str) -> bool {
         FILE_IDS.contains(&field) || self.outline(field).is_none_or(|outline| outline.has_file_id)
     }

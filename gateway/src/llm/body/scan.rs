@@ -13,6 +13,10 @@ use crate::llm::size::{MEDIA_TYPE_FIELD, ObjectSize, Size};
 /// The keys whose values are ids of files.
 pub(crate) const FILE_IDS: [&str; 2] = ["file_id", "file_ids"];
 
+/// The keys whose values are ids of other objects in a provider's account, each with the kind of object.
+pub(crate) const OBJECT_IDS: [(&str, &str); 2] =
+    [("vector_store_ids", "Vector store"), ("skill_id", "Skill")];
+
 /// Whether a member may have the address of a document, a sound or a video. `parent` is the key of its object.
 pub(crate) fn is_address_member(parent: &str, key: &str) -> bool {
     matches!((parent, key), ("source" | "video_url" | "audio_url", "url") | (_, "file_url" | "file_data"))
@@ -33,7 +37,7 @@ const MEMBERS_MAX: usize = 1 << 16;
 pub(super) struct Outline {
     /// Its size as a part of a prompt.
     pub(super) size: Size,
-    /// Whether an object at any depth has one of the keys [`FILE_IDS`].
+    /// Whether an object at any depth has one of the keys [`FILE_IDS`] or [`OBJECT_IDS`].
     pub(super) has_file_id: bool,
     /// False if it certainly has no address of a document.
     pub(super) may_have_address: bool,
@@ -157,7 +161,8 @@ impl<'a> Scan<'a> {
             scan.peek()?;
             let name_start = scan.at + 1;
             let name = scan.name()?;
-            scan.has_file_id |= FILE_IDS.contains(&name.as_ref());
+            scan.has_file_id |=
+                FILE_IDS.contains(&name.as_ref()) || OBJECT_IDS.iter().any(|(key, _)| *key == name);
             let first = scan.peek()?;
             scan.may_have_address |= is_address_member(parent, &name) && !scan.rest().starts_with(b"\"data:");
             let start = scan.at;

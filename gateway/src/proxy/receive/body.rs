@@ -25,6 +25,9 @@ pub(crate) async fn receive_body(
 ) -> Result<RawRequest, ErrorAnswer> {
     let tenant = &sender.tenant;
     let kind = rule.kind();
+    if rule.form.spec().is_stored || rule.form == Form::Plain {
+        Box::pin(store.ids.secret.load_if_missing(&services.admission, tenant)).await;
+    }
     let mut ids = store.ids.for_request(tenant, sender.owner, rule.form, head.uri.path());
     if let Some(ids) = &mut ids {
         head.uri = ids.address(&head.uri)?;

@@ -75,6 +75,17 @@ impl Book {
         self.derived.unknown_due.extend(self.unknown_due_ms(row).map(|due_ms| (due_ms, row.id)));
     }
 
+    /// Computes all timers of unknown usage again, since they depend on the rules version.
+    pub(crate) fn reindex_unknowns(&mut self) {
+        self.derived.unknown_due.clear();
+        for (_, id) in std::mem::take(&mut self.derived.unknown) {
+            let Some(IdRow::Reservation(row_index)) = self.find_by_id(id) else {
+                panic!("the unknown usage of {id} has no reservation")
+            };
+            self.index_unknown(&self.reservations.get(row_index));
+        }
+    }
+
     pub(crate) fn unindex_unknown(&mut self, row: &BookReservation) {
         self.derived.unknown.remove(&(row.unknown_at_ms, row.id));
         if let Some(due_ms) = self.unknown_due_ms(row) {
@@ -99,7 +110,8 @@ impl Book {
         if row.hold.named.upstream().is_some() {
             return Some(row.unknown_at_ms);
         }
-        Some(row.unknown_at_ms.saturating_add(self.find_admitted_route(row)?.settle_unknown_after_ms?))
+        let after_ms = self.find_admitted_route(row)?.find_unknown_ms_max(self.header.rules_version)?;
+        Some(row.unknown_at_ms.saturating_add(after_ms))
     }
 
     /// When the next timer of a reservation with unknown usage is due, ms.

@@ -401,6 +401,7 @@ impl BookRestorer {
         book.generations.forget_plan_comparisons();
         let announced = header.digest;
         book.header = Header { digest: 0, records: 0, ..header };
+        book.reindex_unknowns();
         book.find_wakes();
         book.find_formative_plans();
         book.end_entry();

@@ -140,6 +140,10 @@ impl<'a> PlanNode<'a> {
         }
     }
 
+    pub fn is_word(&self, word: &str) -> bool {
+        self.node.scalar() == Some(word)
+    }
+
     pub fn is_list(&self) -> bool {
         matches!(self.node.value, Value::List(_))
     }

@@ -11,8 +11,9 @@ use crate::limits::{
     CORRECTION_WINDOW_MS, CORRECTION_WINDOW_MS_MAX, DURATION_MS_MAX, HOLD_TTL_MS, HOLD_TTL_MS_MAX,
     ROUTES_PER_PLAN_MAX, SHARD_SHARE_PERCENT, SHARD_TTL_MS, USAGE_DEADLINE_MS, USAGE_DEADLINE_MS_MAX,
 };
+use crate::plan::route::NEVER_MS;
 use crate::plan::{Emergency, Match, Rollout, RolloutBy, Route};
-use crate::rules::{EMERGENCY_SHARDS, MIN_TOKENS, UNKNOWN_USAGE_ENDS};
+use crate::rules::{EMERGENCY_SHARDS, MIN_TOKENS, SETTLED_UNKNOWNS, UNKNOWN_USAGE_ENDS};
 use crate::unit::{Amounts, Unit};
 
 const KEYS: [&str; 18] = [
@@ -120,9 +121,15 @@ fn read_route(node: &PlanNode<'_>, problems: &mut Problems, currency: Option<&st
         .get("correction_window")
         .and_then(|node| read_duration_ms(node, problems, 1, CORRECTION_WINDOW_MS_MAX))
         .unwrap_or(CORRECTION_WINDOW_MS);
-    let settle_unknown_after_ms = fields
-        .get_since(problems, "settle_unknown_after", UNKNOWN_USAGE_ENDS)
-        .and_then(|node| read_duration_ms(node, problems, 1, DURATION_MS_MAX));
+    let settle_unknown_after_ms =
+        fields.get_since(problems, "settle_unknown_after", UNKNOWN_USAGE_ENDS).and_then(|node| {
+            if node.is_word("never") {
+                return fields
+                    .get_since(problems, "settle_unknown_after", SETTLED_UNKNOWNS)
+                    .map(|_| NEVER_MS);
+            }
+            read_duration_ms(node, problems, 1, DURATION_MS_MAX)
+        });
 
     // How requests are admitted, also when a budget is low or the ledger is unavailable.
     let priority =

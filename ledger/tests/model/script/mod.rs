@@ -284,7 +284,11 @@ impl Script {
         let scale = if random.random_ratio(1, 8) { Scale::Edge } else { Scale::Small };
         let shape = random.random_range(0..1 << 40);
         // The long log has the same plans under earlier rules, so this key is added here.
-        let ends = if random.random_bool(0.5) { "name: r0, settle_unknown_after: 20s," } else { "name: r0," };
+        let ends = if random.random_bool(0.5) {
+            "name: r0, settle_unknown_after: 20s,"
+        } else {
+            "name: r0, settle_unknown_after: never,"
+        };
         let has_prices = seed % 3 == 2;
         let document = if has_prices { priced::document } else { plans::document };
         let document = |variant| {

@@ -100,7 +100,7 @@ test("she is refused at her budget, and cannot raise it", async () => {
   await ada.inspects("mine");
   assert.equal(await ada.find("button", /^Raise/).count(), 0);
   const subject = { limit: "person-month", tenant: "web", user: "ada" };
-  const raise = { headers: { "X-Holdfast-Console": "1" }, data: { subject, amount: "50 USD" } };
+  const raise = { headers: await ada.sessionHeader(), data: { subject, amount: "50 USD" } };
   assert.equal((await ada.page.request.put(`${cluster.gateway}/api/admin/amounts`, raise)).status(), 403);
 });
 
@@ -160,9 +160,10 @@ test("a key signs in too, until its holder signs out", async () => {
   await holder.inspects("sign-in");
   await holder.signsInWith((await cluster.holdfast("key", "create", "auditor", "--observer")).secret);
   await holder.arrives("Overview");
+  const headers = await holder.sessionHeader();
   await holder.press("Sign out");
   await holder.arrives("Sign in");
-  assert.equal((await holder.page.request.get(`${cluster.gateway}/api/me`, { headers: { "X-Holdfast-Console": "1" } })).status(), 401);
+  assert.equal((await holder.page.request.get(`${cluster.gateway}/api/me`, { headers })).status(), 401);
   await holder.leaves();
 });
 
@@ -173,6 +174,27 @@ test("an account without a tenant and a role stays outside", async () => {
   await guest.sees("Your account has no tenant and no role");
   await guest.wasAnswered(401, "/api/me");
   await guest.leaves();
+});
+
+test("a second tab is signed in, but another service on the host gets a worthless cookie", async () => {
+  const tab = await ada.page.context().newPage();
+  await tab.goto(`${cluster.gateway}/console/#/mine`);
+  await tab.getByRole("heading", { name: "Mine", exact: true }).waitFor();
+  assert.doesNotMatch(ada.page.url(), /session=/);
+
+  let cookie = "";
+  const site = await serve((request, response) => {
+    cookie ||= request.headers.cookie;
+    response.end("Elsewhere");
+  });
+  await tab.goto(`http://${new URL(cluster.gateway).hostname}:${site.port}/`);
+  assert.equal(await tab.evaluate(() => localStorage.length), 0);
+  await tab.close();
+  const status = async (headers) => (await fetch(`${cluster.gateway}/api/me`, { headers })).status;
+  assert.equal(await status({ cookie, ...(await ada.sessionHeader()) }), 200);
+  assert.equal(await status({ cookie, "X-Holdfast-Console": "1" }), 401);
+  assert.equal(await status({ authorization: `Bearer ${/holdfast_session0=([^;]*)/.exec(cookie)[1]}` }), 401);
+  site.stop();
 });
 
 test("a page of another site changes nothing", async () => {
@@ -207,7 +229,7 @@ test("a page of another site changes nothing", async () => {
   assert.deepEqual(await keyNames(), before);
   // She is still signed in, and the same request works from the console's own page.
   await ada.open("mine", "Mine");
-  const headers = { "X-Holdfast-Console": "1", "Content-Type": "application/json" };
+  const headers = { ...(await ada.sessionHeader()), "Content-Type": "application/json" };
   assert.equal(await ada.page.evaluate(async (request) => (await fetch(...request)).status, [keys, { method: "POST", body, headers }]), 201);
 });
 

@@ -119,6 +119,11 @@ export class Person {
     assert.deepEqual(found, [], `axe in ${what}`);
   }
 
+  /** The header with which the console's page proves its session. */
+  async sessionHeader() {
+    return { "X-Holdfast-Console": (await this.page.evaluate(() => localStorage.getItem("holdfast-session"))) ?? "1" };
+  }
+
   async leaves() {
     await this.page.context().close();
     assert.deepEqual(this.#errors, [], "the browser's console");

@@ -109,7 +109,7 @@ test("the link works once, and leads to a budget and a key that OpenAI's SDK can
   const { data, response } = await asked.withResponse();
   assert.equal(data.choices[0].message.content, HELLO);
   assert.equal(response.headers.get("x-quota-limit"), "75000000");
-  const listed = await admin.page.evaluate(async () => (await fetch("../api/admin/keys", { headers: { "X-Holdfast-Console": "1" } })).json());
+  const listed = await admin.page.evaluate(async (headers) => (await fetch("../api/admin/keys", { headers })).json(), await admin.sessionHeader());
   assert.equal(listed.keys.find(({ id }) => id === "laptop").forward_only, true, "the key's holder cannot state usage");
 
   await admin.find("combobox", "Model").fill("gpt-next-mini");
@@ -216,7 +216,7 @@ test("the first week needs no YAML: a team and a key with budgets, a price, and 
   await admin.sees(/does not apply to responses that name "gpt-4o-2024-05-13"/);
   await admin.press("Cancel");
   await admin.press("Add an upstream");
-  await admin.sees(/In the existing upstream "openai":\s+other_models = true/);
+  await admin.sees(/The file must list all upstreams/);
   await admin.press("Close");
 
   await goes("Alerts");

@@ -35,7 +35,7 @@ class Provider(Mock):
     def upstream(self, dialect="anthropic", **settings):
         url = self.url + {"anthropic": "/anthropic", "openai": "/openai/v1"}[dialect]
         identity = self.service.identity()
-        return {"name": "cloud", "url": url, "dialect": dialect, "identity": identity, "ids_secret_env": "IDS_SECRET", **settings}
+        return {"name": "cloud", "url": url, "dialect": dialect, "identity": identity, **settings}
 
     def respond(self, request):
         assert "x-api-key" not in request.headers and "api-key" not in request.headers

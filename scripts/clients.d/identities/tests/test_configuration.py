@@ -70,7 +70,6 @@ def test_a_wrong_missing_or_unused_setting_is_named(cloud, gateway, kind, settin
     ("settings", "word"),
     [
         ({"api_key_env": "IDS_SECRET"}, "api_key"),
-        ({"ids_secret_env": None}, "ids_secret"),
         ({"dialect": "openai"}, "dialect"),
         ({"hosted": "elsewhere"}, "vertex"),
     ],

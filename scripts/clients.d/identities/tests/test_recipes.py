@@ -106,7 +106,7 @@ def test_a_recipe_passes_the_test_and_serves_a_chat(gateway, serve, serve_identi
     url = urlsplit(recipe["url"])
     provider = serve(HOSTS[url.netloc](service))
     gateway.variables |= {"APIM_KEY": KEY, "GEMINI_API_KEY": KEY}
-    gateway.start(recipe | {"url": provider.url + url.path, "identity": identity, "ids_secret_file": None, "ids_secret_env": "IDS_SECRET"})
+    gateway.start(recipe | {"url": provider.url + url.path, "identity": identity})
     assert gateway.test_upstream(recipe["name"]) is None
     body = {"model": recipe["models"][0].replace("*", "one"), **PROMPT}
     assert gateway.ask(provider.chat, body, VERSION if "dialect" in recipe else {}).status == 200

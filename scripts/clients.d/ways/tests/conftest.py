@@ -35,6 +35,7 @@ def gateways(provider):
     for number in range(3):
         envoy_port = free_port()
         settings = f"""envoy_listen = "127.0.0.1:{envoy_port}"
+            access.mode = "open"
             requests.front_keys = ["front"]
             upstream.url = "{provider.url}"
             envoy.deadline_ms = 10000

@@ -1,7 +1,7 @@
 //! The check of `holdfast doctor` for model names.
 //!
 //! Gateways count a model's requests under its listed name. So a freeze or an amount for another spelling has no effect
-//! at gateways. The check also finds upstreams whose requests go to an earlier upstream that takes all models.
+//! at gateways.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,9 +23,6 @@ use crate::settings::Settings;
 
 const OF_SPELLINGS: &str =
     "Repeat each for the listed name. See docs/guides/prices.md#one-name-in-limits-and-reports.";
-
-const OF_UPSTREAMS: &str =
-    "Set other_models on the first upstream. See docs/guides/upstreams.md#keep-prompts-on-your-own-server.";
 
 /// The freezes and amounts that use another spelling of a model than its listed name. Each entry is a text for people.
 #[derive(Default)]
@@ -89,16 +86,6 @@ fn describe_unlisted(policy: &Policy, subjects: &[v1::LimitSubject]) -> BTreeSet
 }
 
 pub fn check(observed: &Observations, findings: &mut Findings) {
-    for source in &observed.gateways {
-        for series in source.page().iter().flat_map(|page| page.all("holdfast_gateway_upstream_hidden")) {
-            let text = format!(
-                "The upstream {:?} takes all models and comes first, so it gets the requests for the models of {:?}.",
-                series.label("behind"),
-                series.label("upstream")
-            );
-            findings.add_about(&source.who, Warning, text, OF_UPSTREAMS);
-        }
-    }
     let UnlistedModelSubjects { freezes, amounts } = match &observed.spelt_subjects {
         Ok(subjects) => subjects,
         Err(failure) => return findings.add(Unchecked, &failure.problem, "See the check `quorum`."),

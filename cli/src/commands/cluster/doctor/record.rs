@@ -73,7 +73,7 @@ pub fn check(observed: &Observations, findings: &mut Findings) {
                 &node.who,
                 Warning,
                 text,
-                "Raise `usage.bytes_max`, use a larger disk, or export the rows.",
+                "Use a larger disk, or export the rows. If you have set `usage.bytes_max`, raise it.",
             );
         }
     }

@@ -45,9 +45,12 @@ pub enum Command {
 pub struct SaveArgs {
     /// The backup's file
     file: PathBuf,
-    /// Include the usage record, which may be much larger than the ledger
+    /// Include the usage record, from which bills are made. This is the default
     #[arg(long)]
     with_usage: bool,
+    /// Leave out the usage record, which may be much larger than the ledger
+    #[arg(long, conflicts_with_all = ["with_usage", "data_dir"])]
+    without_usage: bool,
     /// Read the data directory of one stopped member, if the quorum is lost permanently. Includes the usage record, changes nothing in
     /// the directory, and says what may be missing
     #[arg(long, value_name = "DIR")]
@@ -125,7 +128,8 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Outcome {
                 (salvaged_backup.revision, salvaged_backup.bytes, Some(salvaged_backup))
             }
             None => {
-                let sent = receive(&calls::client(settings)?, args.with_usage, &mut partial, &bar).await?;
+                let sent =
+                    receive(&calls::client(settings)?, !args.without_usage, &mut partial, &bar).await?;
                 (sent.revision, sent.bytes, None)
             }
         })

@@ -10,7 +10,7 @@ use holdfast_client::{Client, v1};
 use holdfast_ledger::credential::SecretHash;
 use holdfast_proto::json;
 
-use super::{apply_document, first, get_plan, plans, read_plan, show_publish_result};
+use super::{Guards, apply_document, first, get_plan, plans, read_plan, show_publish_result};
 use crate::calls::{self, actor};
 use crate::commands::warnings;
 use crate::failure::{Failure, Kind, Outcome};
@@ -60,7 +60,8 @@ pub(super) async fn run(settings: &Settings, args: Args) -> Outcome {
             };
         }
     }
-    apply_document(settings, &file, &seal(&wanted, generation + 1), Some(generation), false).await
+    let guards = Guards { expected_generation: Some(generation), ..Guards::default() };
+    apply_document(settings, &file, &seal(&wanted, generation + 1), &guards).await
 }
 
 /// `None` if the active plan already says what the file says.

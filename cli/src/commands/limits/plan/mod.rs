@@ -40,18 +40,14 @@ pub enum Command {
     },
     /// Publish a plan, which activates it
     ///
-    /// The result lists the changes. It warns if they undo an earlier publish, or if a freeze stops applying.
+    /// The result lists the changes. A file that would undo an earlier publish is refused, since it is probably an old copy.
     ///
     /// Records, amounts and labels that commands have set stay active. The result names each change that they hide.
     Apply {
         /// The plan file; - reads standard input
         file: PathBuf,
-        /// Refuse unless this generation, or this same document, is active
-        #[arg(long, value_name = "N")]
-        expected_generation: Option<u64>,
-        /// Publish even if the plan removes limits that still have reservations or debt; `plan diff` lists them
-        #[arg(long)]
-        force: bool,
+        #[command(flatten)]
+        guards: Guards,
     },
     /// Publish a plan for an installer: only if the cluster has none, or still has the one of this command
     ///
@@ -92,13 +88,58 @@ pub enum Command {
     },
 }
 
+/// The options of `plan apply` that say when it refuses.
+#[derive(Debug, Default, clap::Args)]
+pub struct Guards {
+    /// Refuse unless this generation, or this same document, is active. The file may then undo earlier publishes
+    #[arg(long, value_name = "N")]
+    expected_generation: Option<u64>,
+    /// Publish even if the file undoes an earlier publish: for a deliberate step back, or a pipeline that owns the plan
+    #[arg(long)]
+    overwrite: bool,
+    /// Publish even if reservations, debt or a lifetime budget are lost, if tiers, overrides or freezes stop applying, or if money
+    /// lacks its currency; `plan diff` lists the losses
+    #[arg(long)]
+    force: bool,
+}
+
+impl Guards {
+    /// Refuses what the ledger would accept, but the author has probably not meant.
+    fn check(&self, file: &Path, document: &str, replacement: &ReplacementWarnings) -> Outcome {
+        if !self.overwrite && self.expected_generation.is_none() {
+            let advice = "Make your change in a new copy from `holdfast plan get`. To replace those changes, add --overwrite.";
+            refuse_any(&replacement.undone, advice)?;
+        }
+        if self.force {
+            return Ok(());
+        }
+        let without_currency =
+            Review::of(document).map(|review| review.without_currency()).unwrap_or_default();
+        if !without_currency.is_empty() {
+            let advice = "Nothing was published. Write each amount with its currency, or add --force.";
+            return Err(wrong_document(file, &without_currency).advise(advice));
+        }
+        refuse_any(
+            &[replacement.describe_lost(), replacement.lifted.clone()].concat(),
+            "If you want that, add --force.",
+        )
+    }
+}
+
+/// Each problem continues a sentence that begins with "the plan".
+fn refuse_any(problems: &[String], advice: &str) -> Outcome {
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let failure = Failure::new(Kind::Refused, format!("the plan {}", problems.join("\nthe plan ")));
+    Err(failure.advise(format!("Nothing was published. {advice}")))
+}
+
 /// Runs the command.
 pub async fn run(settings: &Settings, command: Command) -> Outcome {
     match command {
         Command::Check { file } => check(settings, &file),
-        Command::Apply { file, expected_generation, force } => {
-            apply(settings, &file, expected_generation, force).await
-        }
+        Command::Apply { file, guards } => apply(settings, &file, &guards).await,
         Command::Init(args) => init::run(settings, args).await,
         Command::Get { generation } => get(settings, generation).await,
         Command::List => list(settings).await,
@@ -193,30 +234,25 @@ fn read_plan(file: &Path) -> Outcome<String> {
     if problems.is_empty() { Ok(document) } else { Err(wrong_document(file, &problems)) }
 }
 
-async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64>, force: bool) -> Outcome {
+async fn apply(settings: &Settings, file: &Path, guards: &Guards) -> Outcome {
     let unchanged_advice = "Nothing was published; the active plan has not changed.";
     let document = read_plan(file).map_err(|failure| failure.advise(unchanged_advice))?;
-    apply_document(settings, file, &document, expected_generation, force).await
+    apply_document(settings, file, &document, guards).await
 }
 
-async fn apply_document(
-    settings: &Settings,
-    file: &Path,
-    document: &str,
-    expected_generation: Option<u64>,
-    force: bool,
-) -> Outcome {
+async fn apply_document(settings: &Settings, file: &Path, document: &str, guards: &Guards) -> Outcome {
     let client = calls::client(settings)?;
     check_rules_version(&client, file, document).await?;
     let next = v1::plan_ref::Plan::Document(document.to_owned());
     let diff = compare_with_active(&client, "plan apply", next.clone()).await?;
     let replacement = ReplacementWarnings::find(&client, next).await;
+    guards.check(file, document, &replacement)?;
     let before = Money::new(try_get_plan(&client, None).await);
     let (remarks, remarks_text) = remarks(document, before.plan(), &replacement);
     if !settings.output.is_json() {
         eprint!("{remarks_text}");
     }
-    let answer = publish(&client, document, expected_generation, force).await?;
+    let answer = publish(&client, document, guards.expected_generation, guards.force).await?;
     money::load_unit_name(settings, &client).await;
     let (result, changes) = add_changes(&answer, &diff, &before, &Money::new(Plan::parse(document).ok()));
     let result = document! { ..result, ..remarks, };
@@ -373,6 +409,10 @@ async fn rollback(settings: &Settings, to: Option<u64>, expected_generation: Opt
     let next = v1::plan_ref::Plan::Generation(to);
     let diff = compare_with_active(&client, "plan rollback", next.clone()).await?;
     let replacement = ReplacementWarnings::find(&client, next).await;
+    let advice = format!(
+        "If you want that, save `holdfast plan get --generation {to}` in a file, and run `holdfast plan apply FILE --overwrite --force`."
+    );
+    refuse_any(&replacement.describe_lost(), &advice)?;
     let before = Money::new(try_get_plan(&client, None).await);
     let answer = client
         .roll_back_plan(to, expected, &actor())

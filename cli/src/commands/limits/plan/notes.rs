@@ -1,12 +1,11 @@
-//! Notes about a plan that is valid, but may surprise its author. For example, it has limits on money but no prices, or
-//! a reservation can block a budget for ever.
+//! Notes about a plan that is valid, but may surprise its author. For example, it has limits on money but no prices.
 
 use holdfast_ledger::Plan;
 use holdfast_ledger::plan::{Level, Limit};
 use holdfast_ledger::unit::Unit;
 use holdfast_yaml::{Limits, read_strict};
 
-/// Returns one note if limits count money and no model has a price, and one if a budget can stay held for ever.
+/// Returns a note if limits count money and no model has a price.
 pub fn notes(document: &str) -> Vec<String> {
     let Ok(plan) = Plan::parse(document) else { return Vec::new() };
     let Ok(root) = read_strict(document, Limits::NONE) else { return Vec::new() };
@@ -20,21 +19,7 @@ pub fn notes(document: &str) -> Vec<String> {
             limit.id
         )
     });
-    let has_budget = plan
-        .limits
-        .iter()
-        .any(|limit| matches!(limit.unit, Unit::Tokens | Unit::Micros) && limit.shape.calendar().is_some());
-    // On a route without `settle_unknown_after`, a started reservation that nobody settles holds its amounts until an
-    // operator ends it.
-    let endless_hold_note = plan.routes.iter().position(|route| has_budget && route.settle_unknown_after_ms.is_none()).map(|at| {
-        let route = root.entry("routes").and_then(|routes| routes.node.items().get(at));
-        format!(
-            "line {}: routes[{at}]: if a program is killed during its work, its amounts stay held until an operator decides; \
-             `settle_unknown_after: 5m` books them instead",
-            route.map_or(1, |route| route.at.line)
-        )
-    });
-    no_prices_note.into_iter().chain(endless_hold_note).collect()
+    Vec::from_iter(no_prices_note)
 }
 
 /// A note for plans that give each person a budget in money. Such a budget is separate in each team, but readers often
@@ -62,11 +47,10 @@ mod tests {
     }
 
     #[test]
-    fn missing_prices_and_holds_without_an_end_are_noted() {
+    fn missing_prices_are_noted() {
         let plan = "schema: admissionBudget.v1\ncurrency: EUR\nroutes:\n  - name: chat\nlimits:\n  \
                     month: { scope: tenant, unit: micros, period: { limit: 5 EUR, every: month } }\n";
         let found = notes(plan);
-        assert!(found[0].contains("has no prices") && found[1].starts_with("line 4: routes[0]"), "{found:?}");
-        assert_eq!(notes(&plan.replace("name: chat", "{ name: chat, settle_unknown_after: 5m }")).len(), 1);
+        assert!(found[0].contains("has no prices"), "{found:?}");
     }
 }

@@ -2,6 +2,7 @@
 
 mod cost;
 mod dated;
+mod own;
 mod set;
 mod update;
 
@@ -17,9 +18,11 @@ use holdfast_ledger::plan::{PlanExtension, PriceBook, pattern_of};
 use serde_json::json;
 
 use self::dated::DatedEntries;
+use self::own::Ownership;
 use super::plan::{problems, read_text, wrong_document};
 use crate::failure::{Failure, Outcome};
 use crate::output::format_count;
+use crate::prices::marks::{Origin, write_marks};
 use crate::prices::{self, Choice, Decimal, Line, Model, Notes, Reader, Reason};
 use crate::settings::Settings;
 
@@ -39,8 +42,8 @@ pub enum Command {
     Import(Import),
     /// Fetch a public price list, show what changes, and apply it to the active plan
     ///
-    /// Without --provider, it takes the models of OpenAI, Anthropic and Gemini. Their prices in the plan are replaced. What the
-    /// list lacks stays.
+    /// Without --provider, it takes the models of OpenAI, Anthropic and Gemini. Your own prices stay, and so does what the
+    /// list lacks.
     Update(update::Update),
     /// Give one model a price in the active plan, for example a model on your own server
     ///
@@ -60,6 +63,8 @@ pub struct Import {
     file: PathBuf,
     #[command(flatten)]
     selection: Selection,
+    #[command(flatten)]
+    ownership: Ownership,
     /// Put the prices into this plan file. Comments and everything else in it stay
     #[arg(long, value_name = "PLAN")]
     into: Option<PathBuf>,
@@ -104,19 +109,22 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let all = chosen.lines.len();
     let mut document = json!({"models": all, "notes": chosen.notes.document()});
     let Some(target) = target else {
-        let block = prices::block(chosen.lines.values());
+        let marks = chosen.lines.keys().map(|key| (key.clone(), Origin::Imported)).collect();
+        let block = write_marks(&prices::block(chosen.lines.values()), &marks);
         document["document"] = block.as_str().into();
         return settings.output.show(&document, || block);
     };
+    chosen.keep_own_prices(&target, &args.ownership)?;
     let (merged, changed) = target.merge_prices(&chosen)?;
     let name = target.path.display();
-    if changed > 0 || !chosen.obsolete.is_empty() {
+    if merged != target.document {
         write_atomically(&target.path, &merged)
             .map_err(|error| Failure::failed(format!("cannot write {name}: {error}")))?;
     }
     document["changed"] = changed.into();
     document["removed"] = json!(chosen.obsolete);
-    let removed = chosen.describe_removals();
+    document["kept"] = json!(chosen.kept);
+    let removed = chosen.describe_removals() + &chosen.describe_kept();
     settings
         .output
         .show(&document, || format!("{removed}{name}: {changed} of {all} prices are new or changed\n"))
@@ -130,9 +138,21 @@ struct ChosenPrices {
     notes: Notes,
     /// The entries with a date in their name, such as `gpt-4o-2024-08-06`, that the plan has and no longer needs.
     obsolete: BTreeSet<String>,
+    /// The plan's own prices that differ from the list's.
+    kept: Vec<String>,
+    /// The marks of the plan's prices after the import.
+    marks: BTreeMap<String, Origin>,
 }
 
 impl ChosenPrices {
+    /// A line about the own prices that stay, if there are some.
+    fn describe_kept(&self) -> String {
+        if self.kept.is_empty() {
+            return String::new();
+        }
+        format!("= your own prices stay, unless you pass --replace NAME: {}\n", self.kept.join(", "))
+    }
+
     /// A line about the obsolete entries, if there are some.
     fn describe_removals(&self) -> String {
         match self.obsolete.len() {
@@ -208,7 +228,15 @@ impl Selection {
             .collect();
         let block = prices::block(lines.values());
         let book = read_back(&block, &currency)?;
-        Ok(ChosenPrices { lines, book, currency, notes, obsolete: BTreeSet::new() })
+        Ok(ChosenPrices {
+            lines,
+            book,
+            currency,
+            notes,
+            obsolete: BTreeSet::new(),
+            kept: Vec::new(),
+            marks: BTreeMap::new(),
+        })
     }
 }
 
@@ -297,7 +325,7 @@ impl Target {
     /// The plan's text with these prices, and how many of them are new or changed.
     fn merge_prices(
         &self,
-        ChosenPrices { lines, book, currency, obsolete, .. }: &ChosenPrices,
+        ChosenPrices { lines, book, currency, obsolete, marks, .. }: &ChosenPrices,
     ) -> Outcome<(String, usize)> {
         let mut lines = lines.clone();
         // The text is edited in place, so that its comments stay. The same change is made to the parsed plan, and the
@@ -311,9 +339,6 @@ impl Target {
             line.output_max = line.output_max.or(before.output_max);
             line.output_max != before.output_max || expected_prices.models.get(name) != book.models.get(name)
         });
-        if lines.is_empty() && obsolete.is_empty() {
-            return Ok((self.document.clone(), 0));
-        }
         expected_prices.models.extend(book.models.clone());
         expected_prices.models.retain(|key, _| !obsolete.contains(key));
         let currency_line = match expected_plan.currency.replace(currency.to_owned()) {
@@ -322,6 +347,7 @@ impl Target {
         };
         let merged = prices::merge_into_plan(&self.document, &lines, &currency_line);
         let merged = merged.and_then(|merged| without_entries(&merged, &["prices", "models"], obsolete));
+        let merged = merged.map(|merged| write_marks(&merged, marks));
         check_size(merged.as_ref().map_or(0, String::len))?;
         let merged = merged.filter(|merged| Plan::parse(merged).is_ok_and(|plan| plan == expected_plan));
         let merged = merged.ok_or_else(|| {

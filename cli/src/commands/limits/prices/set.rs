@@ -6,7 +6,6 @@ use std::path::Path;
 
 use holdfast_client::admission::engine::policy::{ModelSettings, PriceList, resolve};
 use holdfast_gateway::review::Review;
-use holdfast_gateway::review::edit::with_entries;
 use holdfast_ledger::ids::ModelName;
 use holdfast_ledger::plan::PlanExtension;
 use holdfast_ledger::{Plan, Unit};
@@ -77,22 +76,24 @@ pub async fn run(settings: &Settings, args: Set) -> Outcome {
     }
 
     let path = ["prices", "models", args.model.as_str()];
+    let before = Review::of(&target.document);
+    let edited = before
+        .as_ref()
+        .and_then(|before| before.edit(&target.document, &path, &mut values))
+        .ok_or_else(|| {
+            Failure::failed("the active plan is laid out in a way that cannot be changed here").advise(
+                "Nothing was changed. Add the price with `holdfast plan get` and `holdfast plan apply`.",
+            )
+        })?;
     let mut problems = Vec::new();
-    if let Some(before) = Review::of(&target.document) {
-        before.add_following_classes(&path, &mut values);
-        let mut kept = before.list_kept_keys(&path, &values);
-        kept.retain(|key| !["input_max", "output_max", "final"].contains(key));
-        if !kept.is_empty() {
-            problems.push(format!(
-                "the model keeps its other prices: {}; to change them, edit the plan",
-                kept.join(", ")
-            ));
-        }
+    let mut kept = before.as_ref().map(|before| before.list_kept_keys(&path, &values)).unwrap_or_default();
+    kept.retain(|key| !["input_max", "output_max", "final"].contains(key));
+    if !kept.is_empty() {
+        problems.push(format!(
+            "the model keeps its other prices: {}; to change them, edit the plan",
+            kept.join(", ")
+        ));
     }
-    let edited = with_entries(&target.document, &path, &values).ok_or_else(|| {
-        Failure::failed("the active plan is laid out in a way that cannot be changed here")
-            .advise("Nothing was changed. Add the price with `holdfast plan get` and `holdfast plan apply`.")
-    })?;
     let answer = publish(&client, &edited, Some(generation), false).await?;
     let side_effects = Review::of(&edited).map(|after| after.list_edit_warnings(&target.plan));
     problems.extend(side_effects.into_iter().flatten().map(|warning| warning.problem));

@@ -10,7 +10,7 @@ use holdfast_proto::{json, v1};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
 
-use super::{DatedEntries, LIST_BYTES_MAX, Selection, Target};
+use super::{DatedEntries, LIST_BYTES_MAX, Ownership, Selection, Target};
 use crate::calls;
 use crate::commands::limits::plan::{publish, read_text};
 use crate::failure::{Failure, Outcome};
@@ -35,6 +35,8 @@ pub struct Update {
     from: String,
     #[command(flatten)]
     selection: Selection,
+    #[command(flatten)]
+    ownership: Ownership,
     /// Only show what would change, and which prices a plan cannot hold
     #[arg(long)]
     dry_run: bool,
@@ -63,6 +65,7 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
     let has_old_gateways = rules_version < LISTED_NAMES;
     let dated = if has_old_gateways { DatedEntries::All } else { DatedEntries::OwnPrices };
     chosen.trim_dated_entries(Some(&target), dated);
+    chosen.keep_own_prices(&target, &args.ownership)?;
     if args.dry_run && !settings.output.is_json() {
         eprint!("{}", chosen.notes.text());
     }
@@ -92,7 +95,7 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
     warnings.extend(replacement.findings());
     crate::commands::warnings::write(settings, &warning_lines);
     let notes = chosen.notes.document();
-    let document = document! { ..json::Differences::of(&diff), changed, added: &added, removed: &chosen.obsolete, applied, generation, notes, warnings?: json::Findings::of(&warnings).0 };
+    let document = document! { ..json::Differences::of(&diff), changed, added: &added, removed: &chosen.obsolete, kept: &chosen.kept, applied, generation, notes, warnings?: json::Findings::of(&warnings).0 };
     settings.output.show(&document, || {
         // Hundreds of new or removed entries would hide the few prices that have changed.
         let is_summed_up = |name: &str| added.contains(&name) || chosen.obsolete.contains(name);
@@ -104,7 +107,7 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
             (_, false) => "Nothing was changed, because of --dry-run.".to_owned(),
             _ => format!("These prices are active: generation {generation}. `holdfast plan rollback` undoes the change."),
         };
-        format!("{added_text}{}{}{closing_text}\n", chosen.describe_removals(), changes_text(&diff.changes, &money, &money))
+        format!("{added_text}{}{}{closing_text}\n", chosen.describe_removals() + &chosen.describe_kept(), changes_text(&diff.changes, &money, &money))
     })
 }
 

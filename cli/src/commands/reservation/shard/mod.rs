@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use self::lasting::Traffic;
 use crate::calls::{self, actor};
-use crate::commands::{money, warnings};
+use crate::commands::money;
 use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
 use crate::output::{Rows, document, print};
@@ -235,6 +235,12 @@ async fn close(settings: &Settings, client: &Client, args: Close) -> Outcome {
         ));
     }
     let shard = read_shard(client, id).await?;
+    if !force && shard.limiter && !spent.is_empty() {
+        let failure = Failure::usage("a limiter's shard counts as used in full, whatever usage is given");
+        return Err(
+            failure.advise("Nothing was changed. To close it so, pass --unknown instead of --actual.")
+        );
+    }
     if !force && !shard.limiter {
         refuse_unlikely_usage(settings, client, &shard, &spent).await?;
     }
@@ -249,14 +255,7 @@ async fn close(settings: &Settings, client: &Client, args: Close) -> Outcome {
         request.unknown = shard.amounts;
     }
     let answer = client.close_shard(request).await.map_err(|error| calls::failure(&what, error))?;
-    show(settings, client, &answer).await?;
-    if shard.limiter {
-        warnings::write(
-            settings,
-            &["a limiter's budget counts as used in full, whatever usage is given".to_owned()],
-        );
-    }
-    Ok(())
+    show(settings, client, &answer).await
 }
 
 /// Requests can use somewhat more than their shard. Far more is probably a typing error.

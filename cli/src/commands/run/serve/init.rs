@@ -107,7 +107,7 @@ fn next_steps(file: &Path, secret: Option<&str>) -> String {
          2. Start the members: holdfast serve --config {file} --bootstrap\n\
          3. Make a key of your own: HOLDFAST_TOKEN=$(cat {secret}) holdfast key create NAME --admin\n\
          4. Remove {secret}, and access.admin_hash from the configurations. The secret works until the members have restarted.\n\n\
-         With certificates (docs/operate/tls.md), set tls.crl too. Then two commands on the machine of the authority take the access of a lost \
+         With certificates (docs/operate/tls.md), put ca.crl beside ca.pem. Then two commands on the machine of the authority take the access of a lost \
          certificate:\n\n   \
          holdfast cert revoke admin-ada.pem\n   \
          scp ca.crl root@MEMBER:/etc/holdfast/      (to every member and gateway)\n"

@@ -101,7 +101,7 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
     let stdin_closed = if args.stop_with_stdin { Some(stdin::watch()?) } else { None };
     // Watch for signals before the start, so that a signal stops the node cleanly as soon as it serves. The stop timeout also
     // ends a slow start.
-    let stop = stopping::watch(stdin_closed)?;
+    let stop = stopping::watch(stdin_closed, stopping::find_stop_max(&config))?;
     let failed = |fatal: Fatal| {
         let kind = if matches!(fatal, Fatal::DiskFull { .. }) { Kind::DiskFull } else { Kind::Failed };
         Failure::new(kind, format!("node {}: {fatal}", config.node_id))

@@ -1,9 +1,10 @@
 //! The directory in which `holdfast up` keeps its ledger and its secrets. Each step of the first start can be repeated,
 //! so `up` can start again after a crash at any point.
 
+use std::fs::DirBuilder;
 use std::io;
-use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
 
 use holdfast_node::storage::{DirectoryLock, LockError, is_system_entry, read_secret, write_secret};
 
@@ -11,7 +12,14 @@ use crate::failure::{Failure, Outcome};
 use crate::installation::ADMIN_KEY;
 
 pub const GATEWAY_KEY: &str = "gateway.key";
+pub const BACKUPS: &str = "backups";
+
+/// Releases before 0.10.0 made this file. It has signed the ids of stored objects, so it stays in use.
 pub const IDS_SECRET: &str = "ids.secret";
+
+/// This file in [`BACKUPS`] says that the ledger began with `access.lower_case_users`. It is there so that it follows the ledger to
+/// another machine. A ledger without it may have balances and freezes under names with capitals.
+const LOWER_CASE_USERS: &str = "lower-case-users";
 
 /// This file exists once the ledger has its plan. From then on, an empty `node/` means that data was lost, so no new
 /// ledger is created.
@@ -20,6 +28,20 @@ const FOUNDED: &str = "founded";
 /// A new secret is written to this file, which is then renamed.
 const NEW: &str = "new.tmp";
 
+/// The absolute path of the directory. `None`: `holdfast` in the user's data directory.
+pub fn locate(path: Option<PathBuf>) -> Outcome<PathBuf> {
+    let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let data_home = || variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
+    let path =
+        path.or_else(|| Some(data_home()?.join("holdfast"))).and_then(|path| std::path::absolute(path).ok());
+    path.ok_or_else(|| Failure::usage("there is no directory for the data").advise("Pass --dir DIR."))
+}
+
+/// The default of `access.lower_case_users` for the installation in a directory, or for a new one.
+pub fn has_lower_case_users(path: &Path) -> bool {
+    !path.join(FOUNDED).exists() || path.join(BACKUPS).join(LOWER_CASE_USERS).exists()
+}
+
 /// A locked directory.
 pub struct Directory {
     pub path: PathBuf,
@@ -27,17 +49,9 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Locks the directory, and creates it if it does not exist. `None`: `holdfast` in the user's data directory.
-    /// Refuses an installation of another user, and a directory that has other files but no installation.
-    pub fn open(path: Option<PathBuf>) -> Outcome<Directory> {
-        let variable =
-            |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let data_home = || variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
-        let path = path
-            .or_else(|| Some(data_home()?.join("holdfast")))
-            .and_then(|path| std::path::absolute(path).ok());
-        let path = path
-            .ok_or_else(|| Failure::usage("there is no directory for the data").advise("Pass --dir DIR."))?;
+    /// Locks the directory, and creates it if it does not exist. Refuses an installation of another user, and a directory that has
+    /// other files but no installation.
+    pub fn open(path: PathBuf) -> Outcome<Directory> {
         let refused =
             |why: &str, advice: &str| Failure::failed(format!("{} {why}", path.display())).advise(advice);
         let installation_files =
@@ -102,7 +116,18 @@ impl Directory {
         self.path.join(FOUNDED).exists()
     }
 
-    pub fn mark_founded(&self) -> io::Result<()> {
-        if self.is_founded() { Ok(()) } else { write_secret(&self.path.join(FOUNDED), "") }
+    pub fn mark_founded(&self, has_lower_case_users: bool) -> io::Result<()> {
+        if self.is_founded() {
+            return Ok(());
+        }
+        let backups = self.path.join(BACKUPS);
+        if has_lower_case_users && !backups.join(LOWER_CASE_USERS).exists() {
+            DirBuilder::new().recursive(true).mode(0o700).create(&backups)?;
+            write_secret(
+                &backups.join(LOWER_CASE_USERS),
+                "The users of this ledger are in lower case. Keep this file.\n",
+            )?;
+        }
+        write_secret(&self.path.join(FOUNDED), "")
     }
 }

@@ -19,7 +19,7 @@ use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
-use self::directory::{Directory, GATEWAY_KEY, IDS_SECRET};
+use self::directory::{Directory, GATEWAY_KEY};
 use self::first_plan::PlanKind;
 use self::follow::FollowedFile;
 use super::reload::reload_each;
@@ -28,7 +28,7 @@ use crate::failure::{Failure, Kind, Outcome};
 use crate::installation::{self, ADMIN_KEY, Installation};
 use crate::sd_notify::ServiceManager;
 use crate::settings::Settings;
-use crate::stopping::{GatewayStop, STOP_MAX};
+use crate::stopping::{GatewayStop, find_stop_max};
 use crate::{allocator, open_files, service};
 
 /// Options of `up`.
@@ -57,8 +57,9 @@ pub struct Args {
 /// Runs until it is asked to stop, or the node or the gateway fails.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let file = args.config.clone().map(FollowedFile::new);
-    let (mut config, warnings) = setup::load_user_config(args.config.as_deref(), args.listen)?;
-    let directory = Directory::open(args.dir)?;
+    let path = directory::locate(args.dir)?;
+    let (mut config, warnings) = setup::load_user_config(&path, args.config.as_deref(), args.listen)?;
+    let directory = Directory::open(path)?;
     // `secret` creates a secret's file if it is missing.
     directory.secret(GATEWAY_KEY, setup::GATEWAY)?;
     let admin_secret = directory.secret(ADMIN_KEY, "first-admin")?;
@@ -76,7 +77,6 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     // Bind the ports. The node comes first, because the gateway's configuration needs its address.
     let ports = Ports::bind(&node_config).map_err(convert_node_error)?;
     let endpoint = ports.addresses().client.clone();
-    directory.secret(IDS_SECRET, "ids")?;
     let config = setup::complete_gateway_config(config, &directory.path, &endpoint)?;
     let public_url = config.oidc.gateway_url.trim_end_matches('/').to_owned();
     let provider_names: Vec<String> = config.upstreams.iter().map(|upstream| upstream.name.clone()).collect();
@@ -91,20 +91,22 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         let mut has_provider = !provider_names.is_empty();
         let next_config = move || {
             file.wait_for_change();
-            Some(setup::load_user_config(Some(&file.path), args.listen).and_then(|(config, warnings)| {
-                for warning in &warnings {
-                    tracing::warn!("{warning}");
-                }
-                // An editor may leave the file empty for a moment.
-                if has_provider && config.upstreams.is_empty() {
-                    return Err(Failure::new(
-                        Kind::Configuration,
-                        "no provider is set; to run without any, restart",
-                    ));
-                }
-                has_provider = !config.upstreams.is_empty();
-                setup::complete_gateway_config(config, &path, &endpoint)
-            }))
+            Some(setup::load_user_config(&path, Some(&file.path), args.listen).and_then(
+                |(config, warnings)| {
+                    for warning in &warnings {
+                        tracing::warn!("{warning}");
+                    }
+                    // An editor may leave the file empty for a moment.
+                    if has_provider && config.upstreams.is_empty() {
+                        return Err(Failure::new(
+                            Kind::Configuration,
+                            "no provider is set; to run without any, restart",
+                        ));
+                    }
+                    has_provider = !config.upstreams.is_empty();
+                    setup::complete_gateway_config(config, &path, &endpoint)
+                },
+            ))
         };
         gateway =
             gateway.with_reloads(move |reloader| reload_each(started, log_level, reloader, next_config));
@@ -150,7 +152,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         let is_interactive = std::io::stdout().is_terminal() && !settings.output.is_json();
         let link = if is_interactive { new_link(&client, &url).await.ok() } else { None };
         client.close().await;
-        directory.mark_founded().map_err(start_failure)?;
+        directory.mark_founded(node_config.access.lower_case_users).map_err(start_failure)?;
         let _announced = Installation::announce(&directory.path, &endpoint, &url).map_err(start_failure)?;
         let greeting = || print_welcome(settings, &directory, &endpoint, &url, &provider_names, kind, link);
         serve(gateway, GatewayStop::listen(args.stop_with_stdin)?, node_ended.clone().map(drop), greeting)
@@ -159,7 +161,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let served = serving.await;
     drop(stop_node);
     // A node that takes longer loses nothing: what it has acknowledged is on disk.
-    tokio::time::timeout(STOP_MAX, node_ended).await.unwrap_or(Ok(())).and(served)
+    tokio::time::timeout(find_stop_max(&node_config), node_ended).await.unwrap_or(Ok(())).and(served)
 }
 
 /// Runs the gateway until it is asked to stop or the node has ended, and drains it.

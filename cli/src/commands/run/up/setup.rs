@@ -13,14 +13,11 @@ use holdfast_ledger::credential::{Credential, Holder, SecretHash};
 use holdfast_node::config::{AccessMode, NodeConfig};
 use holdfast_node::storage::{Identity, RealDisk};
 
-use super::directory::{Directory, GATEWAY_KEY, IDS_SECRET};
+use super::directory::{self, BACKUPS, Directory, GATEWAY_KEY, IDS_SECRET};
 use super::first_plan::{self, PlanKind};
 use super::providers;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::{calls, service};
-
-/// The first plan gives each family of Claude the price of its newest member.
-const FAMILIES: [&str; 5] = ["fable", "haiku", "mythos", "opus", "sonnet"];
 
 /// The name of the gateway, and of its key in the ledger.
 pub const GATEWAY: &str = "up-gateway";
@@ -50,22 +47,22 @@ pub fn make_node_config(directory: &Directory, admin: &str, gateway: &GatewayCon
     config.access.mode = AccessMode::Closed;
     config.access.admin_hash = hex::encode(SecretHash::of(admin).0);
     config.access.lower_case_users = gateway.access.lower_case_users;
-    config.backup.dir = directory.path.join("backups");
+    config.backup.dir = directory.path.join(BACKUPS);
     config.oidc = gateway.oidc.clone();
     config.log_format = gateway.log_format;
-    service::load_config_with_defaults(&config, None, Vec::new())
+    Ok(NodeConfig { has_peers: false, ..service::load_config_with_defaults(&config, None, Vec::new())? })
 }
 
 /// What the user has chosen: the file, the environment and `--listen`. Also returns warnings about variables that are not used.
 pub fn load_user_config(
+    directory: &Path,
     file: Option<&Path>,
     listen: Option<SocketAddr>,
 ) -> Outcome<(GatewayConfig, Vec<String>)> {
     let name = GATEWAY.to_owned();
     let log_level = "warn,holdfast::acts=info".to_owned();
     let mut defaults = GatewayConfig { name, log_level, ..GatewayConfig::default() };
-    defaults.access.mode = holdfast_gateway::AccessMode::Closed;
-    defaults.requests.guessed_prices = FAMILIES.map(|family| format!("claude-{family}-*")).into();
+    defaults.access.lower_case_users = directory::has_lower_case_users(directory);
     let listen =
         listen.map(|at| Layer { source: "--listen".into(), key: "listen".into(), text: at.to_string() });
     let mut config = service::load_config_with_defaults(&defaults, file, Vec::from_iter(listen))?;
@@ -89,9 +86,13 @@ pub fn complete_gateway_config(
     directory: &Path,
     endpoint: &str,
 ) -> Outcome<GatewayConfig> {
+    let ids_secret = directory.join(IDS_SECRET);
     for upstream in &mut config.upstreams {
-        if upstream.ids_secret_env.is_empty() && upstream.ids_secret_file.as_os_str().is_empty() {
-            upstream.ids_secret_file = directory.join(IDS_SECRET);
+        if ids_secret.exists()
+            && upstream.ids_secret_env.is_empty()
+            && upstream.ids_secret_file.as_os_str().is_empty()
+        {
+            upstream.ids_secret_file.clone_from(&ids_secret);
         }
     }
     config.endpoints = vec![endpoint.to_owned()];
@@ -127,4 +128,44 @@ pub async fn prepare_ledger(
         client.set_credential(&SetCredential { id, credential, actor }).await.map_err(failed)?;
     }
     Ok((client, kind))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use holdfast_config::{Configuration, values};
+
+    use super::*;
+
+    fn list_differences<C: Configuration>(config: &C) -> Vec<String> {
+        let defaults = values(&C::default());
+        values(config).into_iter().filter(|row| !defaults.contains(row)).map(|(key, _)| key).collect()
+    }
+
+    #[test]
+    fn up_has_the_defaults_of_a_separate_gateway_and_node() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("up.toml");
+        std::fs::write(&file, "upstreams = [{ name = 'own', url = 'http://127.0.0.1:1' }]").unwrap();
+        let directory = Directory::open(folder.path().join("up")).unwrap();
+        directory.secret(GATEWAY_KEY, GATEWAY).unwrap();
+        let (gateway, _) = load_user_config(&directory.path, Some(&file), None).unwrap();
+        let gateway = complete_gateway_config(gateway, &directory.path, "127.0.0.1:2").unwrap();
+        let node = make_node_config(&directory, "secret", &gateway).unwrap();
+        assert!(!gateway.is_open());
+
+        // Only a new ledger can begin with lower case, as after `serve --init`. One terminal shows the log of both.
+        let shared = ["access.lower_case_users", "log_level"];
+        // Where its parts are, and the provider of the file.
+        let of_gateway = ["data_dir", "endpoints", "ledger.token_file", "name", "upstreams"];
+        // `up` makes an admin's key and a directory, which a separate node must be given.
+        let of_node = ["access.admin_hash", "access.mode", "backup.dir", "data_dir"];
+        for (found, meant) in
+            [(list_differences(&gateway), &of_gateway[..]), (list_differences(&node), &of_node)]
+        {
+            let mut meant = [&shared, meant].concat();
+            meant.sort_unstable();
+            assert_eq!(found, meant);
+        }
+    }
 }

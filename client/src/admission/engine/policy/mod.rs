@@ -26,7 +26,7 @@ use holdfast_proto::ledger::plan::{
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::rules::{
-    BUDGET_HOLDS, CEILING_REFUSALS, FINAL_PRICES, KEYED_RETRIES, LOWERED_HOLDS, NEXT_ATTEMPTS,
+    BUDGET_HOLDS, CEILING_REFUSALS, FINAL_PRICES, IDS_SECRET, KEYED_RETRIES, LOWERED_HOLDS, NEXT_ATTEMPTS,
     PROVIDER_QUOTAS, RATE_TOKENS, RECORD_NEED, REGISTRY, STATED_MONEY, UPSTREAM_ALERTS, WAIT_CAUSES,
     WAIT_TIMES,
 };
@@ -220,6 +220,16 @@ impl Policy {
     /// Whether gateways may report outages of upstreams.
     pub fn has_upstream_alerts(&self) -> bool {
         self.rules_version >= UPSTREAM_ALERTS
+    }
+
+    /// Whether the price under a key of the plan is a guess.
+    pub fn is_guessed(&self, key: &str) -> bool {
+        self.plan.prices.as_ref().is_some_and(|book| prices::is_guessed(book, &self.model_settings, key))
+    }
+
+    /// Whether gateways sign ids with the ledger's secret.
+    pub fn has_ids_secret(&self) -> bool {
+        self.rules_version >= IDS_SECRET
     }
 
     /// Whether the cluster has the registry.

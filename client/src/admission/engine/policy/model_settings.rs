@@ -59,8 +59,8 @@ impl ModelSettings {
         self.guessed.insert(key.to_owned());
     }
 
-    /// Whether the price under this key of the plan is a guess.
-    pub fn is_guessed(&self, key: &str) -> bool {
+    /// Whether the configuration says so of the price under this key.
+    pub(super) fn is_guessed(&self, key: &str) -> bool {
         self.guessed.contains(key)
     }
 

@@ -1,7 +1,7 @@
 // Starts the console, and shows the view that the address names.
 
 import { addressOf, here, refresh } from "./app/address.js";
-import { Problem, call, documentOf } from "./app/api.js";
+import { Problem, call, documentOf, forgetSessionKey, takeSessionKey } from "./app/api.js";
 import { frame, restoreTheme } from "./app/frame.js";
 import { may, me, readMe } from "./app/session.js";
 import { signInPage, takeFailure, useLink } from "./app/sign-in.js";
@@ -37,6 +37,7 @@ function showSignIn(message) {
 async function signOut() {
   try {
     await call("POST", "sign-out");
+    forgetSessionKey();
     sessionStorage.clear();
     history.replaceState(null, "", location.pathname);
     showSignIn();
@@ -96,6 +97,7 @@ async function show() {
   /** @type {string | undefined} */
   let linkRefusal;
   try {
+    takeSessionKey();
     linkRefusal = await useLink();
     ways ??= await documentOf(call("GET", "config"));
     await readMe();

@@ -13,7 +13,7 @@ pub(crate) struct BatchIds(Tags);
 
 impl StoredIds {
     pub(crate) fn for_batches(&self, tenant: &TenantId, caller: Option<Owner>) -> BatchIds {
-        BatchIds(self.tags.for_tenant(tenant, caller).with_scope("batches"))
+        BatchIds(self.make_tags(tenant, caller).with_scope("batches"))
     }
 }
 

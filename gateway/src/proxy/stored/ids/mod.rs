@@ -13,28 +13,33 @@
 mod batches;
 mod items;
 mod scan_ids;
+mod secret;
 mod tags;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use axum::http::{StatusCode, Uri};
 use bytes::Bytes;
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::plan::pattern_matches;
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::scan_ids::{NEW_CONTAINER, RESPONSES, replace_ids};
+use self::secret::Secret;
 use self::tags::Tags;
-use crate::answer::ErrorAnswer;
-use crate::config::{GatewayConfig, PathRule, is_version};
+use crate::answer::{ErrorAnswer, format_for_message};
+use crate::config::{GatewayConfig, is_version};
 use crate::llm::{Api, Body, Form, IdFields};
 use crate::proxy::request::owner::Owner;
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::upstream::{IdSigner, UpstreamAffinity};
 
 pub(crate) use batches::BatchIds;
+pub(crate) use secret::SharedSecret;
 
 /// Characters of an unknown id that an error repeats.
 const SHOWN_CHARS: usize = 128;
@@ -44,8 +49,11 @@ pub(crate) const OPERATIONS: [&str; 2] = ["input_tokens", "compact"];
 
 /// Knows what each tenant has stored.
 pub(crate) struct StoredIds {
-    tags: Tags,
-    /// The patterns of the ids of files that any tenant may name.
+    signers: Vec<IdSigner>,
+    pub(crate) secret: Arc<SharedSecret>,
+    /// The tags, and the ledger's secret with which they were made.
+    tags: Mutex<(Tags, Option<Secret>)>,
+    /// The patterns of the providers' ids that any tenant may name.
     shared_files: Vec<String>,
 }
 
@@ -64,15 +72,33 @@ pub(crate) struct TenantIds {
 }
 
 impl StoredIds {
-    pub(crate) fn new(signers: Vec<IdSigner>) -> Self {
-        StoredIds { tags: Tags::new(signers), shared_files: Vec::new() }
+    pub(crate) fn new(signers: Vec<IdSigner>, secret: Arc<SharedSecret>) -> Self {
+        let tags = Mutex::new((Tags::new(signers.clone()), None));
+        StoredIds { signers, secret, tags, shared_files: Vec::new() }
     }
 
-    /// If the configuration forwards uploads unread, no file has a tag, so all are shared.
+    fn make_tags(&self, tenant: &TenantId, caller: Option<Owner>) -> Tags {
+        let (tags, made_with) = &mut *self.tags.lock();
+        if let Some(secret) = self.secret.get().filter(|secret| Some(secret) != made_with.as_ref()) {
+            // The first signer of an upstream signs, and all of them check.
+            let without_own = self.signers.iter().filter(|signer| !signer.is_configured);
+            let with_secret =
+                without_own.map(|signer| IdSigner { secret: secret.to_vec(), ..signer.clone() });
+            *tags = Tags::new(with_secret.chain(self.signers.iter().cloned()).collect());
+            *made_with = Some(secret);
+        }
+        tags.for_tenant(tenant, caller)
+    }
+
+    /// If the configuration forwards a collection unread, none of its objects has a tag, so all are shared.
     pub(crate) fn with_shared_files(self, config: &GatewayConfig) -> Self {
-        let is_unread = |rule: &PathRule| rule.covers("/v1/files") && rule.kind().is_none();
-        let all = config.forwarded().iter().any(is_unread).then(|| "*".to_owned());
-        StoredIds { shared_files: config.requests.shared_files.iter().cloned().chain(all).collect(), ..self }
+        let mut shared_files = config.requests.shared_files.clone();
+        for (path, ids) in [("/v1/files", "*"), ("/v1/vector_stores", "vs_*"), ("/v1/skills", "skill_*")] {
+            if config.forwarded().iter().any(|rule| rule.covers(path) && rule.kind().is_none()) {
+                shared_files.push(ids.to_owned());
+            }
+        }
+        StoredIds { shared_files, ..self }
     }
 
     /// The ids for a request. `None` if its path has nothing to do with stored objects.
@@ -102,7 +128,7 @@ impl StoredIds {
         in_answer: Option<&'static IdFields>,
     ) -> TenantIds {
         TenantIds {
-            tags: self.tags.for_tenant(tenant, caller),
+            tags: self.make_tags(tenant, caller),
             affinity: UpstreamAffinity::default(),
             in_answer,
             has_items: false,
@@ -141,6 +167,7 @@ impl StoredIds {
         let mut is_changed = has_items;
         is_changed |= self.claim_references(ids, tenant, caller, api, body)?;
         is_changed |= self.claim_files(ids, tenant, caller, body)?;
+        self.check_shared_objects(body)?;
         if let Some(ids) = ids.as_mut()
             && has_items
         {
@@ -182,6 +209,24 @@ impl StoredIds {
         Ok(is_changed)
     }
 
+    fn is_shared(&self, id: &str) -> bool {
+        self.shared_files.iter().any(|shared| pattern_matches(shared, id))
+    }
+
+    /// Objects that no gateway makes have no tag. So a request may name them only if an operator has shared them.
+    fn check_shared_objects(&self, body: &Body) -> Result<(), ErrorAnswer> {
+        match body.list_untagged_objects().into_iter().find(|(_, id)| !self.is_shared(id)) {
+            Some((what, id)) => {
+                let shown = format_for_message(&id);
+                let detail = format!(
+                    "{what} with id {shown} not found. An operator can share it in requests.shared_files."
+                );
+                Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Claims the ids of files, except for shared ones. All must be at one upstream. Returns whether the body has changed.
     fn claim_files(
         &self,
@@ -191,8 +236,7 @@ impl StoredIds {
         body: &mut Body,
     ) -> Result<bool, ErrorAnswer> {
         body.replace_files(|id| {
-            if tags::split(id).is_none() && self.shared_files.iter().any(|shared| pattern_matches(shared, id))
-            {
+            if tags::split(id).is_none() && self.is_shared(id) {
                 return Ok(None);
             }
             let affinity =
@@ -367,11 +411,13 @@ mod tests {
 
     fn ids_with(secret: Option<&str>, tenant: &str) -> TenantIds {
         let signer = |(index, name): (usize, &str)| IdSigner {
+            is_configured: true,
             index,
             name: name.to_owned(),
             secret: secret.map_or_else(|| rand::random::<[u8; 32]>().to_vec(), |secret| secret.into()),
         };
-        let all = StoredIds::new(["one", "two"].into_iter().enumerate().map(signer).collect());
+        let all =
+            StoredIds::new(["one", "two"].into_iter().enumerate().map(signer).collect(), Arc::default());
         all.for_request(&tenant.parse().unwrap(), None, Form::Responses, "/").unwrap()
     }
 
@@ -410,7 +456,7 @@ mod tests {
         ] {
             assert_eq!(address(&wrong), None, "{wrong}");
         }
-        let all = StoredIds::new(Vec::new());
+        let all = StoredIds::new(Vec::new(), Arc::default());
         let is_about = |path| all.for_request(&"acme".parse().unwrap(), None, Form::Plain, path).is_some();
         for path in [
             "/v1/%72esponses/x",

@@ -54,7 +54,7 @@ impl Tags {
     pub(super) fn new(signers: Vec<IdSigner>) -> Tags {
         let mut named = Vec::new();
         let mut nameless = Vec::new();
-        for IdSigner { index, name, secret } in signers {
+        for IdSigner { index, name, secret, .. } in signers {
             let tagger = |purpose: &str| {
                 let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(&secret) else {
                     unreachable!("HMAC takes keys of any length")
@@ -143,6 +143,7 @@ mod tests {
             index,
             name: (*name).to_owned(),
             secret: b"a secret".to_vec(),
+            is_configured: true,
         };
         Tags::new(names.iter().enumerate().map(signer).collect()).for_tenant(&tenant.parse().unwrap(), None)
     }

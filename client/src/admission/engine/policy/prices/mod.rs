@@ -12,7 +12,7 @@ mod twins;
 
 use std::sync::Arc;
 
-use holdfast_proto::ledger::plan::{Price, UnknownPrice, is_pattern, pattern_matches, pattern_of};
+use holdfast_proto::ledger::plan::{Price, PriceBook, UnknownPrice, is_pattern, pattern_matches, pattern_of};
 
 pub use self::forms::{NameForms, strip_date};
 pub use self::list::PriceList;
@@ -102,7 +102,7 @@ pub fn resolve(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Re
         resolved.price = None;
     }
     // Raise a default or guessed price to that of the base model: `NAME-thinking` costs at least as much as `NAME`.
-    let is_unlisted = resolved.key.as_ref().is_none_or(|key| settings.is_guessed(key));
+    let is_unlisted = resolved.key.as_ref().is_none_or(|key| is_guessed(book, settings, key));
     if is_unlisted
         && resolved.price_sum() > 0
         && let Some(base) = find_base_entry(book, name).filter(|base| base.price_sum() > resolved.price_sum())
@@ -131,6 +131,16 @@ pub fn resolve(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Re
         resolved.price = resolved.price.map(|price| makers::add_terms(price, &names, currency));
     }
     resolved
+}
+
+/// Whether the price under a key is a guess. The first plan gives each family of Claude the price of its newest member. In a plan that
+/// lists no member, the family's pattern is the operator's own price.
+pub(super) fn is_guessed(book: &PriceBook, settings: &ModelSettings, key: &str) -> bool {
+    const FAMILIES: [&str; 5] =
+        ["claude-fable-", "claude-haiku-", "claude-mythos-", "claude-opus-", "claude-sonnet-"];
+    let has_member = |family: &str| book.models.keys().any(|key| key.starts_with(family) && !is_pattern(key));
+    settings.is_guessed(key)
+        || key.strip_suffix('*').is_some_and(|stem| FAMILIES.contains(&stem) && has_member(stem))
 }
 
 /// The price of a name by the book alone, without aliases.
@@ -232,7 +242,7 @@ fn find_pattern<'a>(
     // The entry wins over a pattern that also matches it, since that pattern is meant for the other models of the
     // family. It also wins over a pattern whose price is a guess.
     let loses_to_entry = |pattern: &str| {
-        entry_forms.as_ref().is_some_and(|forms| forms.fits(pattern) || settings.is_guessed(pattern))
+        entry_forms.as_ref().is_some_and(|forms| forms.fits(pattern) || is_guessed(book, settings, pattern))
     };
     let patterns = book.models.iter().filter(|(key, _)| is_pattern(key) && *key != ANY_MODEL);
     patterns

@@ -1,4 +1,5 @@
-// Calls to the gateway. The credential is in a cookie that scripts cannot read.
+// Calls to the gateway. The credential is in an encrypted cookie that scripts cannot read. Its key is in the storage of this origin,
+// since other services on the same host get the cookie too.
 
 import { toQuery } from "./address.js";
 
@@ -8,6 +9,21 @@ import { toQuery } from "./address.js";
  * What the usage record lacks: the time before `covered_from`, or a gap.
  * @typedef {{ covered_from?: string, cause?: string, gap_from?: string, gap_until?: string, rows_in_gaps?: number }} Lack
  */
+
+const SESSION_HEADER = "X-Holdfast-Console";
+const SESSION_KEY = "holdfast-session";
+
+/** Takes the session's key out of the address, where the sign-in by the provider has put it. */
+export function takeSessionKey() {
+  const [, key, view] = /^#session=([\w-]+);(.*)$/.exec(location.hash) ?? [];
+  if (key === undefined) return;
+  localStorage.setItem(SESSION_KEY, key);
+  history.replaceState(null, "", `${location.pathname}${location.search}${view && `#${view}`}`);
+}
+
+export function forgetSessionKey() {
+  localStorage.removeItem(SESSION_KEY);
+}
 
 /** An answer that says no, or no answer. */
 export class Problem extends Error {
@@ -43,10 +59,13 @@ function exactly(name, value) {
  */
 export async function call(method, path, body, headers = {}, signal) {
   const content = body === undefined ? undefined : { "Content-Type": "application/json" };
-  const request = { method, headers: { "X-Holdfast-Console": "1", ...content, ...headers }, body: JSON.stringify(body) };
+  const session = { [SESSION_HEADER]: localStorage.getItem(SESSION_KEY) ?? "1" };
+  const request = { method, headers: { ...session, ...content, ...headers }, body: JSON.stringify(body) };
   const response = await fetch(path, { ...request, signal, redirect: "manual" }).catch(() => {
     throw new Problem(0, { code: method === "GET" ? "no_answer" : "outcome_unknown", detail: "the gateway does not answer" });
   });
+  const sessionKey = response.headers.get(SESSION_HEADER);
+  if (sessionKey !== null) localStorage.setItem(SESSION_KEY, sessionKey);
   if (response.ok) return response;
   // The gateway redirects none of these calls.
   if (response.type === "opaqueredirect") {

@@ -35,24 +35,14 @@ url = "BASE_URL_OF_THE_SERVER"
 models = ["llama-*"]
 api_key_file = "/etc/holdfast/own.key"`;
 
-const CATCH_ALL = "other_models = true";
-
 /** @type {(title: string, content: Child) => unknown} */
 const tell = (title, content) => openDialog(title, (close) => [content, h("div", { class: "row end" }, button("Close", close))], true);
 
 function explainUpstreams() {
   const about = "Upstreams are in the gateway’s configuration file, so that their keys never pass through a browser. Add this to it:";
-  const others = "Also add this line to each upstream that takes all models. Otherwise it gets the prompts for the new models too.";
   const next = "holdfast up --config FILE takes the change by itself, and holdfast gateway after a SIGHUP.";
   const all = "The file must list all upstreams, also those that came from environment variables so far.";
-  const whole = loaded(async () => {
-    /** @type {Upstreams} */
-    const { upstreams } = await get("upstreams");
-    const wide = upstreams.filter((one) => !one.other_models && (one.models.length === 0 || one.models.includes("*")));
-    const lines = wide.map((one) => `# In the existing upstream ${JSON.stringify(one.name)}:\n${CATCH_ALL}`);
-    return wide.length > 0 && [h("p", {}, others), snippet("Other upstreams", lines.join("\n"))];
-  });
-  tell("Add an upstream", [h("p", {}, about), snippet("Configuration", UPSTREAM), whole, h("p", {}, `${next} ${all}`)]);
+  tell("Add an upstream", [h("p", {}, about), snippet("Configuration", UPSTREAM), h("p", {}, `${next} ${all}`)]);
 }
 
 /** @param {string} upstream */
