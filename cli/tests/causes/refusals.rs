@@ -216,7 +216,8 @@ fn a_refusal_is_no_lost_quorum() {
     site.revoke("node-3.pem");
     let cause = "refused this program's certificate: it is revoked";
     three.logs(&["TLS with the member at", cause]);
-    until_says(&["Node 3: TLS with the member at", cause], || site.done(at, &kim, "status"));
+    let seen = ["Nodes 1, 2: TLS with the member at", "the certificate is revoked"];
+    until_says(&seen, || site.done(at, &kim, "status"));
 
     // A quorum that is really lost is named too.
     check_text(&three.kill());

@@ -43,7 +43,7 @@ impl Lost {
         let saved = node.ask(&[&["snapshot", "save", backup.to_str().unwrap()], flags].concat()).document();
         let rows = rows_at(&node, &saved);
         assert_eq!(rows.iter().filter(|row| row.kind() == v1::UsageKind::Settlement).count(), 5);
-        let count = (!flags.is_empty()).then_some(rows.len() as u64);
+        let count = flags.is_empty().then_some(rows.len() as u64);
         assert_eq!(saved["usage_rows"].as_u64(), count, "{saved}");
         assert_eq!(saved["bytes"], backup.metadata().unwrap().len(), "{saved}");
         assert_eq!(snapshot(&["status"], &backup).document()["usage_last_row"].as_u64(), count);
@@ -114,7 +114,7 @@ fn assert_is_clean(node: &Node, members: usize) {
 #[test]
 #[ignore = "slow"]
 fn the_rows_of_a_backup_keep_their_id_and_new_ones_get_another() {
-    let lost = Lost::with_backup(&["--with-usage"]);
+    let lost = Lost::with_backup(&[]);
     let node_files = [1, 2].map(|id| NodeFile::new(lost.folder.path(), id));
     let node = lost.restored(&node_files[0]);
     let rows = page(&node, None).unwrap().rows;
@@ -143,7 +143,7 @@ fn the_rows_of_a_backup_keep_their_id_and_new_ones_get_another() {
 #[test]
 #[ignore = "slow"]
 fn without_them_the_earlier_rows_are_gone() {
-    let lost = Lost::with_backup(&[]);
+    let lost = Lost::with_backup(&["--without-usage"]);
     assert!(std::fs::read(&lost.backup).unwrap().starts_with(b"HBAK\x01\x00"));
     let node_file = NodeFile::new(lost.folder.path(), 1);
     let node = lost.restored(&node_file);
@@ -195,7 +195,7 @@ fn without_them_the_earlier_rows_are_gone() {
 #[test]
 #[ignore = "slow"]
 fn a_damaged_file_is_refused_and_changes_nothing() {
-    let lost = Lost::with_backup(&["--with-usage"]);
+    let lost = Lost::with_backup(&[]);
     let (node_file, whole) = (NodeFile::new(lost.folder.path(), 1), std::fs::read(&lost.backup).unwrap());
     let last_block = whole.windows(4).rposition(|bytes| bytes == b"HFU\x01").unwrap();
     let mut flipped = whole.clone();

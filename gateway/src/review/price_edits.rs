@@ -79,7 +79,8 @@ impl Review {
             .zip(price_of_class(after, class))
             .filter(|(old, new)| old != new)?;
         let amount = Plan::parse_amount(written, Unit::Micros, Some(currency)).ok()?;
-        let scaled = (u128::from(amount) * u128::from(new)).checked_div(old.into())?;
+        // A model that was free has no proportions.
+        let scaled = (u128::from(amount) * u128::from(new)).checked_div(old.into()).unwrap_or(new.into());
         Some(format!("{} {currency}", short_decimal(scaled.try_into().ok()?)))
     }
 

@@ -81,6 +81,7 @@ impl Company {
             .gateway("a", |config| {
                 (config.dev_identity, config.oidc) = (false, provider.settings());
                 config.ledger.token_env = "PATH".into();
+                config.access.mode = holdfast_gateway::AccessMode::Open;
                 // An export that nobody reads must outlast its test, also on a busy machine.
                 config.requests.unread_ms = 600_000;
             })

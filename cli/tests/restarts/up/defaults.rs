@@ -117,11 +117,24 @@ fn a_new_installation_has_one_spelling_of_a_user_and_an_old_one_keeps_its_own() 
     assert_eq!(home.chat_as(front, "Eve@example.com"), 429);
     stop(up);
 
-    // As an earlier release has left it.
-    std::fs::remove_file(home.path("backups/lower-case-users")).unwrap();
+    // The backup decides, whatever directory gets it.
+    let old = Home::new();
+    let mut without = old.up("sk");
+    without.env("HOLDFAST_GATEWAY_ACCESS_LOWER_CASE_USERS", "false");
+    let up = old.start(without);
+    let old_front = old.ask(&["key", "create", "front", "--tenant", "web", "--names-users"]).document();
+    let old_front = old_front["secret"].as_str().unwrap();
+    old.ask(&["route", "freeze", "all", "--tenant", "web", "--user", "Eve", "--reason", "abuse"]).document();
+    stop(up);
+
+    let new = old.restore_elsewhere();
+    let up = new.start(new.up("sk"));
+    assert_eq!([new.chat_as(old_front, "Eve"), new.chat_as(old_front, "eve")], [429, 200]);
+    stop(up);
     let new = home.restore_elsewhere();
+    std::fs::remove_file(new.path("lower-case-users")).unwrap();
     let _up = new.start(new.up("sk"));
-    assert_eq!(new.chat_as(front, "Eve@example.com"), 200);
+    assert_eq!(new.chat_as(front, "Eve@example.com"), 429);
 }
 
 #[test]

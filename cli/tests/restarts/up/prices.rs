@@ -79,10 +79,7 @@ impl Home {
         let mut body = chat(model, false, orders);
         body["max_tokens"] = OUTPUT_TOKENS.into();
         let bearer = format!("Bearer {key}");
-        let reply =
-            send(&self.ports[0].address(), "POST", CHAT, &[("authorization", &bearer)], &body.to_string());
-        assert_eq!(reply.status, 200, "{model}: {}", reply.body);
-        reply
+        send(&self.ports[0].address(), "POST", CHAT, &[("authorization", &bearer)], &body.to_string())
     }
 
     /// Waits until the gateway has the newest plan, in which a model has this cost.
@@ -109,6 +106,7 @@ fn assert_all_readers_agree(home: &Home, key: &str, factor: u64) {
         let cost = cost_of(input * factor, output * factor);
 
         let reply = home.chat(key, spelling);
+        assert_eq!(reply.status, 200, "{what}: {}", reply.body);
         assert_eq!(reply.header("x-holdfast-cost"), dollars(cost) + " USD", "bill of {what}");
         assert_eq!(reply.header("x-holdfast-price").starts_with("guessed"), is_guess, "mark of {what}");
 
@@ -321,4 +319,19 @@ fn a_freeze_of_one_spelling_stops_all_and_doctor_finds_one_that_does_not() {
     let lifted = act("unfreeze", "gpt-5.4");
     assert!(lifted["warnings"].to_string().contains("openai/gpt-5.4"), "{lifted}");
     assert!(is_noted());
+}
+
+#[test]
+fn a_model_that_was_free_is_not_free_for_long_prompts_or_tiers_afterwards() {
+    let home = Home::new();
+    let _up = home.start(home.up("sk"));
+    for price in ["0", "2 USD"] {
+        home.ask(&["prices", "set", "gpt-5.4", "--input", price, "--output", price]).document();
+    }
+    let plan = Plan::parse(&std::fs::read_to_string(home.plan_file()).unwrap()).unwrap();
+    let price = &plan.prices.unwrap().models["gpt-5.4"];
+    for (input, tier) in [(1_000, Some("flex")), (300_000, None)] {
+        let tokens = holdfast_ledger::plan::TokenClasses { input, ..Default::default() };
+        assert_eq!(price.cost(tokens, tier), 2 * input);
+    }
 }

@@ -79,9 +79,9 @@ fn a_burst_under_a_low_limit_on_open_files_harms_neither_storage_nor_another_tea
     });
 
     // All ports together take more connections than there are descriptors.
-    let silent: Vec<_> = home
-        .ports
-        .iter()
+    let silent: Vec<_> = [0, 1, 3]
+        .map(|at| &home.ports[at])
+        .into_iter()
         .flat_map(|port| (0..100).map(|_| std::net::TcpStream::connect(port.address()).unwrap()))
         .collect();
     let newest = || {

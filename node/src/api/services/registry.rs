@@ -16,7 +16,8 @@ use crate::api::{Context, deadline, failures};
 use crate::limits::{PAGE_BYTES_MAX, REGISTRY_PAGE_ROWS_MAX};
 
 const UPSTREAM_OUTAGES: &str = "upstream_outages";
-const SPACES_OF_GATEWAYS: [&str; 4] = ["gateway_secrets", "running_work", "stored_objects", UPSTREAM_OUTAGES];
+const SPACES_OF_GATEWAYS: [&str; 5] =
+    ["gateway_secrets", "installation", "running_work", "stored_objects", UPSTREAM_OUTAGES];
 
 /// The node sends a write of its own only once, so its deadline need only cover a slow commit.
 pub(in crate::api) const WRITE_MS: u64 = 60_000;

@@ -1,9 +1,8 @@
 //! The directory in which `holdfast up` keeps its ledger and its secrets. Each step of the first start can be repeated,
 //! so `up` can start again after a crash at any point.
 
-use std::fs::DirBuilder;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use holdfast_node::storage::{DirectoryLock, LockError, is_system_entry, read_secret, write_secret};
@@ -17,13 +16,9 @@ pub const BACKUPS: &str = "backups";
 /// Releases before 0.10.0 made this file. It has signed the ids of stored objects, so it stays in use.
 pub const IDS_SECRET: &str = "ids.secret";
 
-/// This file in [`BACKUPS`] says that the ledger began with `access.lower_case_users`. It is there so that it follows the ledger to
-/// another machine. A ledger without it may have balances and freezes under names with capitals.
-const LOWER_CASE_USERS: &str = "lower-case-users";
-
 /// This file exists once the ledger has its plan. From then on, an empty `node/` means that data was lost, so no new
 /// ledger is created.
-const FOUNDED: &str = "founded";
+pub const FOUNDED: &str = "founded";
 
 /// A new secret is written to this file, which is then renamed.
 const NEW: &str = "new.tmp";
@@ -35,11 +30,6 @@ pub fn locate(path: Option<PathBuf>) -> Outcome<PathBuf> {
     let path =
         path.or_else(|| Some(data_home()?.join("holdfast"))).and_then(|path| std::path::absolute(path).ok());
     path.ok_or_else(|| Failure::usage("there is no directory for the data").advise("Pass --dir DIR."))
-}
-
-/// The default of `access.lower_case_users` for the installation in a directory, or for a new one.
-pub fn has_lower_case_users(path: &Path) -> bool {
-    !path.join(FOUNDED).exists() || path.join(BACKUPS).join(LOWER_CASE_USERS).exists()
 }
 
 /// A locked directory.
@@ -116,17 +106,9 @@ impl Directory {
         self.path.join(FOUNDED).exists()
     }
 
-    pub fn mark_founded(&self, has_lower_case_users: bool) -> io::Result<()> {
+    pub fn mark_founded(&self) -> io::Result<()> {
         if self.is_founded() {
             return Ok(());
-        }
-        let backups = self.path.join(BACKUPS);
-        if has_lower_case_users && !backups.join(LOWER_CASE_USERS).exists() {
-            DirBuilder::new().recursive(true).mode(0o700).create(&backups)?;
-            write_secret(
-                &backups.join(LOWER_CASE_USERS),
-                "The users of this ledger are in lower case. Keep this file.\n",
-            )?;
         }
         write_secret(&self.path.join(FOUNDED), "")
     }

@@ -7,6 +7,7 @@ mod first_plan;
 mod follow;
 mod providers;
 mod setup;
+mod spelling;
 
 use std::io::IsTerminal;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -135,6 +136,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let node_ended = ended.map(|ended| ended.unwrap_or(Ok(()))).shared();
 
     // Prepare the ledger and run the gateway. The block catches early returns, so that the node is always stopped below.
+    let mut must_start_again = false;
     let serving = async {
         if has_several_members {
             let grown = Failure::failed("this ledger belongs to a cluster of several nodes");
@@ -143,6 +145,10 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             );
         }
         let (client, kind) = setup::prepare_ledger(&endpoint, &admin_secret, &directory, args.plan).await?;
+        if spelling::follow_ledger(&client, &directory, node_config.access.lower_case_users).await? {
+            must_start_again = true;
+            return Ok(());
+        }
         match (kind, provider_names.is_empty()) {
             (PlanKind::Llm, true) => tracing::warn!("{}", providers::NONE_IS_SET),
             (PlanKind::Api, false) => tracing::warn!("{}", providers::SHARES_UNIT),
@@ -152,7 +158,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         let is_interactive = std::io::stdout().is_terminal() && !settings.output.is_json();
         let link = if is_interactive { new_link(&client, &url).await.ok() } else { None };
         client.close().await;
-        directory.mark_founded(node_config.access.lower_case_users).map_err(start_failure)?;
+        directory.mark_founded().map_err(start_failure)?;
         let _announced = Installation::announce(&directory.path, &endpoint, &url).map_err(start_failure)?;
         let greeting = || print_welcome(settings, &directory, &endpoint, &url, &provider_names, kind, link);
         serve(gateway, GatewayStop::listen(args.stop_with_stdin)?, node_ended.clone().map(drop), greeting)
@@ -161,7 +167,11 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let served = serving.await;
     drop(stop_node);
     // A node that takes longer loses nothing: what it has acknowledged is on disk.
-    tokio::time::timeout(find_stop_max(&node_config), node_ended).await.unwrap_or(Ok(())).and(served)
+    tokio::time::timeout(find_stop_max(&node_config), node_ended).await.unwrap_or(Ok(())).and(served)?;
+    if must_start_again {
+        spelling::start_again().map_err(start_failure)?;
+    }
+    Ok(())
 }
 
 /// Runs the gateway until it is asked to stop or the node has ended, and drains it.

@@ -13,9 +13,9 @@ use holdfast_ledger::credential::{Credential, Holder, SecretHash};
 use holdfast_node::config::{AccessMode, NodeConfig};
 use holdfast_node::storage::{Identity, RealDisk};
 
-use super::directory::{self, BACKUPS, Directory, GATEWAY_KEY, IDS_SECRET};
+use super::directory::{BACKUPS, Directory, GATEWAY_KEY, IDS_SECRET};
 use super::first_plan::{self, PlanKind};
-use super::providers;
+use super::{providers, spelling};
 use crate::failure::{Failure, Kind, Outcome};
 use crate::{calls, service};
 
@@ -62,7 +62,7 @@ pub fn load_user_config(
     let name = GATEWAY.to_owned();
     let log_level = "warn,holdfast::acts=info".to_owned();
     let mut defaults = GatewayConfig { name, log_level, ..GatewayConfig::default() };
-    defaults.access.lower_case_users = directory::has_lower_case_users(directory);
+    defaults.access.lower_case_users = spelling::is_lower_case(directory);
     let listen =
         listen.map(|at| Layer { source: "--listen".into(), key: "listen".into(), text: at.to_string() });
     let mut config = service::load_config_with_defaults(&defaults, file, Vec::from_iter(listen))?;
