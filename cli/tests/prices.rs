@@ -25,7 +25,10 @@ fn import(list: &Path, args: &[&str]) -> Answer {
 
 pub fn read_without_marks(file: &Path) -> String {
     let plan = std::fs::read_to_string(file).unwrap();
-    plan.lines().map(|line| format!("{}\n", line.split(" # imported ").next().unwrap())).collect()
+    plan.lines()
+        .filter(|line| !line.starts_with("# From the price list"))
+        .map(|line| format!("{}\n", line.split(" # imported ").next().unwrap()))
+        .collect()
 }
 
 #[test]

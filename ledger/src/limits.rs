@@ -286,6 +286,9 @@ pub const PRICE_QUANTITIES_MAX: usize = 64;
 /// Most entries of `when` in one price. Gateways compare them for each request.
 pub const PRICE_CONDITIONS_MAX: usize = 256;
 
+/// Most later prices of one model.
+pub const PRICE_DATES_MAX: usize = 8;
+
 /// Most lists of allowed models in one plan. Gateways compare them for each request.
 pub const MODEL_LISTS_PER_PLAN_MAX: usize = 4_096;
 

@@ -39,7 +39,7 @@
 //! |   | a lowered bucket remembers what it lacked; idempotency keys of adjustments; corrections stop at a usage of 0;
 //! |   | a refusal has a wait even if that ends after the known epochs of another limit |
 //! | 17 | budgets hold the worst case of a request of unknown size; the option `needs_money`; money that a settlement leaves out
-//! |   | follows its tokens; the plan key `unknown.only`; `wait_max: 0` |
+//! |   | follows its tokens; the plan keys `unknown.only` and `from` of a price; `wait_max: 0` |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -285,6 +285,9 @@ pub const IDS_SECRET: u32 = 17;
 
 /// The key `only` of the price for unknown models.
 pub const MAKERS_GUESSES: u32 = 17;
+
+/// The key `from` of a price.
+pub const DATED_PRICES: u32 = 17;
 
 /// A `wait_max` of 0.
 pub(crate) const ZERO_WAITS: u32 = 17;

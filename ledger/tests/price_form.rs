@@ -199,3 +199,41 @@ fn only_an_exact_name_can_have_a_final_price() {
     let of_unknown = parse(&format!("prices: {{ models: {{}}, unknown: {price} }}")).unwrap_err();
     assert!(of_unknown.contains("final: is not a known key here"), "{of_unknown}");
 }
+
+#[test]
+fn a_later_price_keeps_what_it_leaves_out_in_proportion() {
+    let text = "input: 2 USD, cached: 1 USD, output: 4 USD, each: { images: 5 }, above: { 100: { input: 4 USD } }, \
+                discount: { flex: 50% }, when: { speed=fast: { input: 6 USD } }, input_max: 9, \
+                from: { 1970-01-02: { input: 4 USD }, 1970-01-03T00:00:01Z: { above: {}, when: {} } }";
+    let plan = with_price(text).unwrap();
+    assert_eq!(plan.needs.0.unwrap().rules_version, 17);
+    let book = plan.prices.unwrap();
+    let cached = Metered::of(TokenClasses { cached: 1, ..TokenClasses::default() }).with("images", 1);
+    let [flex, fast] = [("service_tier", "flex"), ("speed", "fast")]
+        .map(|(name, value)| tokens(1, 0).with_option(name, value));
+    let usages = [tokens(1, 1), cached, tokens(1_000, 0), flex, fast];
+    for (unix_ms, wanted) in [
+        (86_399_999, [6, 6, 4_000, 1, 6]),
+        (86_400_000, [8, 7, 8_000, 2, 12]),
+        (172_801_000, [8, 7, 4_000, 4, 4]),
+    ] {
+        let price = &book.at(unix_ms).models["m"];
+        assert_eq!(
+            (usages.each_ref().map(|used| price.bill(used).cost()), price.input_max()),
+            (wanted, Some(9))
+        );
+    }
+}
+
+#[test]
+fn the_dates_of_a_price_are_checked() {
+    for (dates, said) in [
+        ("2027-02-29: { input: 1 }", "is no time in UTC"),
+        ("\"2027-03-01T08:00:00+01:00\": { input: 1 }", "is no time in UTC"),
+        ("2027-03-01: { input: 1 }, 2027-02-01: { input: 2 }", "must be later"),
+        ("2027-03-01: { final: true }", "final"),
+    ] {
+        let problem = with_price(&format!("input: 1, output: 1, from: {{ {dates} }}")).unwrap_err();
+        assert!(problem.contains(said), "{problem}");
+    }
+}

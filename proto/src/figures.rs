@@ -4,7 +4,7 @@
 use holdfast_ledger::answer::Reason;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::plan::{
-    Level, Limit, Override, Period, Plan, Price, Rule, TenantRecord, TokenClasses, at_this_pace_ms,
+    Level, Limit, Metered, Override, Period, Plan, Price, Rule, TenantRecord, TokenClasses, at_this_pace_ms,
 };
 use holdfast_ledger::rules::TRAFFIC_REPORTS;
 use holdfast_ledger::unit::{Amounts, Unit};
@@ -191,13 +191,19 @@ pub fn used_up_at_ms(row: &v1::QuotaLine, now_ms: u64) -> Option<u64> {
 /// Adds the cost of a request's tokens. `prompt` of them are input, the others output. False: the request names money itself, or
 /// there is no price.
 pub fn add_cost(request: &mut Request, price: Option<&Price>, prompt: u64) -> bool {
+    add_cost_at(request, price, prompt, &[])
+}
+
+/// As [`add_cost`], if only these upstreams may answer.
+pub fn add_cost_at(request: &mut Request, price: Option<&Price>, prompt: u64, upstreams: &[String]) -> bool {
     if request.amounts.get(Unit::Micros).is_some() {
         return false;
     }
     let (Some(tokens), Some(price)) = (request.amounts.get(Unit::Tokens), price) else { return false };
     let cost = |tokens: u64| {
         let input = prompt.min(tokens);
-        price.cost(TokenClasses { input, output: tokens - input, ..TokenClasses::default() }, None)
+        let tokens = TokenClasses { input, output: tokens - input, ..TokenClasses::default() };
+        price.bill_at_dearest(upstreams, &Metered::of(tokens)).cost()
     };
     request.amounts.set(Unit::Micros, Some(cost(tokens)));
     if request.minimum.get(Unit::Micros).is_none() {

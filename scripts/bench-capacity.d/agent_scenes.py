@@ -76,7 +76,7 @@ class Load:
 
 
 ANTHROPIC = Setup("anthropic", MESSAGES_PATH, "claude-sonnet-4-6", AnthropicQuota, ("anthropic-tokens",))
-AZURE = Setup("azure", CHATS_PATH, "gpt-4o", AzureQuota, ("azure-tokens", "azure-requests"))
+AZURE = Setup("azure", CHATS_PATH, "gpt-5.4", AzureQuota, ("azure-tokens", "azure-requests"))
 # A provider's refusals hide a part of the debt that the gateway would allow.
 LENIENT = dataclasses.replace(ANTHROPIC, quota_type=NoQuota)
 RATE = dataclasses.replace(LENIENT, limit_ids=("team-tokens",), is_rate=True)

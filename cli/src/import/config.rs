@@ -169,8 +169,6 @@ fn read_settings(settings: &Node, inventory: &mut Inventory, notes: &mut Notes) 
     read_reset_time(settings, inventory, notes);
     read_proxy_budget(settings, inventory, notes);
     read_default_budgets(settings, inventory, notes);
-    inventory.is_price_needed =
-        settings.get("block_requests_for_models_without_pricing").is_some_and(Node::is_true);
     read_end_user_budget(settings, inventory, notes);
     read_team_settings(settings, inventory, notes);
 }

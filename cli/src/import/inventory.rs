@@ -21,8 +21,6 @@ pub struct Inventory {
     pub shared_budgets: Vec<SharedBudget>,
     /// The models.
     pub models: Vec<ModelGroup>,
-    /// Whether a model without a price is refused.
-    pub is_price_needed: bool,
     /// The models that callers may use.
     pub allowed_models: AllowedModels,
     /// Default limits, for teams that no export lists.

@@ -20,6 +20,7 @@
 //! chooses the plan's limits, and `write` renders the plan. A setting that cannot be imported gets a note.
 
 mod access;
+mod address;
 mod allowance;
 mod amount;
 mod budget;
@@ -32,6 +33,7 @@ mod limits;
 mod models;
 mod names;
 mod notes;
+mod price_book;
 mod price_list;
 mod rows;
 mod setting;
@@ -52,6 +54,9 @@ use inventory::{Credential, Inventory};
 pub use notes::Notes;
 pub use price_list::PriceList;
 pub use rows::Row;
+
+/// Stands where a person must fill in what the import cannot see.
+const MARK: &str = "CHANGE THIS";
 
 /// The result of an import: the plan and related data.
 #[derive(Debug)]
@@ -88,18 +93,20 @@ pub fn import(
     database::read(exports, &mut inventory, notes);
     inventory.allowed_models.note_other_names(&inventory.models, notes);
     let limits = limits::choose(&mut inventory, notes);
-    let mut document = write::render_plan(source, &inventory, &limits, notes);
+    let upstreams = access::upstreams::write(source, config, &inventory.models, notes);
+    let prices = price_book::render(&inventory.models, &upstreams.offers, list, &limits, notes);
+    let mut document = write::render_plan(source, &inventory, &limits, &prices);
     if document.len() > PLAN_BYTES_MAX {
         move_users_to_rows(&mut inventory, notes);
         inventory.rows.retain(|row| limits.iter().any(|limit| limit.id == row.limit));
-        document = write::render_plan(source, &inventory, &limits, notes);
+        document = write::render_plan(source, &inventory, &limits, &prices);
     }
     ImportOutput {
         document,
         limits: limits.len(),
         models: inventory.models.len(),
         tenants: inventory.tenants.len(),
-        upstreams: access::upstreams::write(source, config, &inventory.models, notes),
+        upstreams,
         spent: spent::collect(&inventory, &limits, notes),
         rows: inventory.rows,
         credentials: inventory.credentials,

@@ -3,15 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::admission::engine::policy::is_router_name;
 use holdfast_ledger::ids::ModelName;
 use holdfast_ledger::plan::pattern_of;
 use holdfast_yaml::{At, Node, Value};
 
+use super::address::Address;
 use super::budget::{self, Budget, LimitKind, Quota, RateUnit};
 use super::notes::Notes;
 use super::price_list::{PriceList, configured_price, configured_price_fields};
 use super::setting::Setting;
-use super::target::{Address, NO_ALIAS, Share, Target, name_at_provider};
+use super::target::{NO_ALIAS, Share, Target, name_at_provider};
 use super::unsupported;
 use crate::prices::{Model, Price, is_price, merge_prices};
 
@@ -34,6 +36,10 @@ pub struct ModelGroup {
     pub providers: BTreeSet<String>,
     /// The known prices, by pattern. A name with `*` may have a price for each matching model.
     pub prices: BTreeMap<String, Price>,
+    /// The first deployment that has no price.
+    pub unpriced_at: Option<At>,
+    /// If it is a router, the models of the price list that may answer for it.
+    pub routed_models: Vec<Model>,
     /// The access groups that have it.
     pub access_groups: BTreeSet<String>,
     /// Where its requests go.
@@ -43,11 +49,11 @@ pub struct ModelGroup {
 /// One entry of `model_list`.
 struct Deployment {
     at: At,
-    path: String,
     provider: String,
     budget: Budget,
     key_defaults: Budget,
-    prices: Vec<(String, Price)>,
+    prices: BTreeMap<String, Price>,
+    routed_models: Vec<Model>,
     access_groups: Vec<String>,
     target: Option<Target>,
 }
@@ -82,30 +88,9 @@ pub fn read(config: &Node, list: Option<&PriceList>, notes: &mut Notes) -> Vec<M
         }
     }
     let groups = by_name.into_iter();
-    let groups: Vec<ModelGroup> = groups
-        .filter_map(|(name, pattern, deployments)| combine_deployments(name, pattern, &deployments, notes))
-        .collect();
-    note_shared_prices(&groups, notes);
     groups
-}
-
-/// Warns if two groups lead to the same provider's model at different prices. The gateway has only one price for that
-/// model.
-fn note_shared_prices(groups: &[ModelGroup], notes: &mut Notes) {
-    let mut known: BTreeMap<&str, (&At, &Price)> = BTreeMap::new();
-    for group in groups {
-        let Some(price) = group.prices.get(&group.pattern) else { continue };
-        for (_, model) in group.targets.iter().flat_map(|target| &target.names) {
-            let (at, first) = *known.entry(model).or_insert((&group.at, price));
-            if first != price {
-                let text = format!(
-                    "is the same model as that of {at}, at another price; at the gateway, the price under the provider's name counts for \
-                     both, or else the higher one"
-                );
-                notes.add(&group.at, format!("model {}", group.name), text);
-            }
-        }
-    }
+        .filter_map(|(name, pattern, deployments)| combine_deployments(name, pattern, &deployments, notes))
+        .collect()
 }
 
 /// The pattern of a plan that fits the same models as a name. `None`: there is none.
@@ -134,7 +119,12 @@ fn read_deployment(
     let model = params.get_text("model").unwrap_or_default();
     let provider = params.get_text("custom_llm_provider").unwrap_or_else(|| provider_of(model)).to_owned();
     let address = Address::from_params(&provider, params, config);
-    let listed = find_listed_models(name, [info.get_text("base_model").unwrap_or_default(), model], list);
+    let provider_model = name_at_provider(model, &provider);
+    let base_model = info.get_text("base_model").unwrap_or_default();
+    let mut listed = find_listed_models(name, &provider, [base_model, model], list);
+    // The list has only a router's fee. The gateway knows by a name that it must add the price of the model that answers.
+    let is_router = is_router_name(name) || provider_model.is_some_and(is_router_name);
+    listed.retain(|(name, model)| is_router || is_router_name(name) || !is_router_name(&model.name));
 
     // Prices in the configuration come first. The price list supplies what they lack, or the whole price if there are
     // none.
@@ -157,7 +147,7 @@ fn read_deployment(
         }
     }
 
-    let names = names_at_provider(name, name_at_provider(model, &provider), &listed);
+    let names = names_at_provider(name, provider_model, &listed);
     if names.is_empty() && !model.is_empty() {
         notes.add(&entry.at, &*path, NO_ALIAS);
     }
@@ -168,17 +158,19 @@ fn read_deployment(
     }
     let is_blocked = info.get("blocked").is_some_and(Node::is_true);
     let groups = info.get("access_groups").map(Node::items).unwrap_or_default();
+    let prices = BTreeMap::from_iter(prices.into_iter().map(|(pattern, model)| (pattern, model.price)));
     Deployment {
-        prices: prices.into_iter().map(|(pattern, model)| (pattern, model.price)).collect(),
+        routed_models: list.filter(|_| is_router).map(PriceList::list_routed_models).unwrap_or_default(),
         access_groups: groups.iter().filter_map(Node::text).map(str::to_owned).collect(),
         target: (!is_blocked).then(|| Target {
             at: entry.at.clone(),
             address,
             names,
             share: Share::from_params(params),
+            prices: prices.clone(),
         }),
+        prices,
         at: entry.at.clone(),
-        path,
         provider,
         budget,
         key_defaults,
@@ -239,6 +231,7 @@ fn read_key_defaults(params: &Node, params_path: &str, notes: &mut Notes) -> Bud
 /// to look up: `model_info.base_model`, then `litellm_params.model`.
 fn find_listed_models<'a>(
     name: &str,
+    provider: &str,
     lookup_names: [&str; 2],
     list: Option<&'a PriceList>,
 ) -> Vec<(String, &'a Model)> {
@@ -247,7 +240,7 @@ fn find_listed_models<'a>(
         Some(beginning) => list.expand_wildcard(beginning, lookup_names[1]),
         None => lookup_names
             .iter()
-            .find_map(|model| list.find(model))
+            .find_map(|model| list.find(model, provider))
             .map(|model| (name.to_owned(), model))
             .into_iter()
             .collect(),
@@ -286,6 +279,10 @@ pub fn provider_of(model: &str) -> &str {
             "tts-",
             "whisper-",
             "omni-",
+            "chat-latest",
+            "codex-",
+            "computer-use-",
+            "ft:",
         ]) =>
         {
             "openai"
@@ -304,24 +301,13 @@ fn combine_deployments(
     let at = deployments.first()?.at.clone();
     let mut key_defaults = Budget::new();
     let mut prices: BTreeMap<String, Price> = BTreeMap::new();
-    let is_priced = deployments.iter().any(|deployment| !deployment.prices.is_empty());
     for deployment in deployments {
         for (kind, quota) in &deployment.key_defaults {
             budget::insert_stricter(&mut key_defaults, kind.clone(), quota.clone());
         }
-        if is_priced && deployment.prices.is_empty() {
-            notes.add(
-                &deployment.at,
-                &*deployment.path,
-                "has no price, so that of another deployment of the model counts",
-            );
-        }
         for (pattern, price) in &deployment.prices {
             let group_price = prices.entry(pattern.clone()).or_insert_with(|| price.clone());
             if group_price != price {
-                let text =
-                    "does not cost the same as another deployment of the model: the higher price counts";
-                notes.add(&deployment.at, &*deployment.path, text);
                 *group_price = merge_prices(group_price, price);
             }
         }
@@ -334,6 +320,11 @@ fn combine_deployments(
         key_defaults,
         providers: deployments.iter().map(|deployment| deployment.provider.clone()).collect(),
         prices,
+        unpriced_at: deployments
+            .iter()
+            .find(|deployment| deployment.prices.is_empty() && deployment.target.is_some())
+            .map(|deployment| deployment.at.clone()),
+        routed_models: deployments.iter().flat_map(|deployment| deployment.routed_models.clone()).collect(),
         access_groups: deployments.iter().flat_map(|deployment| deployment.access_groups.clone()).collect(),
         targets: deployments.iter().filter_map(|deployment| deployment.target.clone()).collect(),
         name,

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use super::amount;
 use super::notes::Notes;
 use super::setting::Setting;
-use crate::prices::{self, Choice, Decimal, Model, Reader, Reason, is_price, read};
+use crate::prices::{self, Choice, Decimal, Model, Reader, Reason, is_price, read, schedule};
 
 /// The two main token prices. As in LiteLLM, a deployment that sets one of them gets neither from the list.
 const TOKENS: [&str; 2] = ["input_cost_per_token", "output_cost_per_token"];
@@ -41,22 +41,29 @@ impl PriceList {
         Some(PriceList { models, entries: serde_json::from_str(text).ok()?, notes: reader.notes })
     }
 
-    /// Finds the price for a LiteLLM model name such as `azure/gpt-4o`. Prefers the price of the named provider, then the one that
-    /// the list has without a provider, then the highest price.
-    pub fn find(&self, model: &str) -> Option<&Model> {
-        let (provider, name) = model.split_once('/').unwrap_or(("", model));
-        // Some names have an API route before the model, as in `bedrock/converse/nova`.
-        let last_part = name.rsplit('/').next().unwrap_or(name);
+    /// Finds the entry with a LiteLLM model name such as `azure/gpt-4o` as its key, or else that provider's model of this name. Another
+    /// provider's model of the same name may be something else. `provider` counts if the name has none.
+    pub fn find(&self, model: &str, provider: &str) -> Option<&Model> {
+        let (provider, name) = model.split_once('/').unwrap_or((provider, model));
+        // Some names have an API route before the model, as in `bedrock/converse/nova`. A router's name is followed by its deployment.
+        let last_part =
+            if name.starts_with("model_router/") { "model_router" } else { name.rsplit('/').next()? };
         let candidates =
             [last_part, name, model].into_iter().filter_map(|name| self.models.get(name)).flatten();
+        let fitness = |candidate: &Model| {
+            (is_from(&candidate.provider, provider.trim_suffix("_chat")), candidate.key == model)
+        };
+        let candidates = candidates.filter(|candidate| fitness(candidate) != (false, false));
         candidates.max_by_key(|candidate| {
-            (
-                candidate.key == model,
-                is_from(&candidate.provider, provider),
-                candidate.is_plain,
-                candidate.price.rank(),
-            )
+            (fitness(candidate), candidate.name == name, candidate.is_plain, candidate.price.rank())
         })
+    }
+
+    /// The models that Azure's router may choose. It chooses no `pro` model, and a request holds the highest price of the plan.
+    pub fn list_routed_models(&self) -> Vec<Model> {
+        let names = self.models.keys().filter(|name| !name.contains('/') && !name.contains("-pro"));
+        let models = names.filter_map(|name| self.find(&format!("azure/{name}"), ""));
+        models.filter(|model| model.price.output_max.is_some()).cloned().collect()
     }
 
     /// All models behind a wildcard, each with the name that callers send: `beginning`, and what the `*` of `model` stands for.
@@ -130,15 +137,19 @@ pub fn configured_price(
     let is_free = fields.get(TOKENS[0]).and_then(|price| Decimal::parse(price)).is_some_and(Decimal::is_zero);
     let is_cache_price =
         |name: &str| name.starts_with("cache_") && (name.ends_with("cost") || name.ends_with("hr"));
-    for (name, value) in listed.map(|(list, model)| list.fields_of(model)).unwrap_or_default() {
-        // Fill the missing fields from the list. If the deployment has its own token prices, skip the list's other
-        // token prices, such as those for service tiers and long prompts: they belong to another base price. Cache
-        // prices are still taken, unless the input is free.
+    // Fill the missing fields from the list. If the deployment has its own token prices, skip the list's other
+    // token prices, such as those for service tiers and long prompts: they belong to another base price. Cache
+    // prices are still taken, unless the input is free.
+    let is_taken = |name: &str| {
         let is_token_price = name.contains("token") || name == "tiered_pricing";
-        if !has_tokens || !is_token_price || (is_cache_price(&name) && !is_free) {
-            fields.entry(name).or_insert(value);
-        }
+        !fields.contains_key(name) && (!has_tokens || !is_token_price || (is_cache_price(name) && !is_free))
+    };
+    let mut of_list = listed.map(|(list, model)| list.fields_of(model)).unwrap_or_default();
+    of_list.retain(|name, _| is_taken(name));
+    if let Some(changes) = of_list.get_mut(schedule::FIELD) {
+        *changes = filter_changes(changes, is_taken);
     }
+    fields.extend(of_list);
     // The reader recognises LiteLLM's format by a field like this one.
     fields.entry("cost_per_second".to_owned()).or_insert_with(|| "0".to_owned());
     let fields: Vec<String> =
@@ -148,6 +159,15 @@ pub fn configured_price(
     let models = read(&format!("{{{}: {{{}}}}}", quote(key), fields.join(", ")), &mut reader);
     note_left_out(reader.notes.list_for_model(key), at, path, notes);
     models?.into_iter().next()
+}
+
+/// Keeps only some fields in each change of a schedule.
+fn filter_changes(schedule: &str, is_taken: impl Fn(&str) -> bool) -> String {
+    let mut changes: Vec<BTreeMap<String, &RawValue>> = serde_json::from_str(schedule).unwrap_or_default();
+    for change in &mut changes {
+        change.retain(|name, _| is_taken(name));
+    }
+    serde_json::to_string(&changes).unwrap_or_default()
 }
 
 fn note_left_out<'a>(

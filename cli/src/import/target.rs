@@ -1,45 +1,16 @@
-//! Reads where a LiteLLM deployment sends its requests: the provider's address, the model's name there, and the
-//! deployment's share of the traffic.
+//! Reads the model's name at the provider of a LiteLLM deployment, and the deployment's share of the traffic.
+
+use std::collections::BTreeMap;
 
 use holdfast_ledger::ids::ModelName;
 use holdfast_yaml::{At, Node};
 
-use super::names::sanitize;
+use super::address::Address;
 use super::setting::Setting;
-
-/// Providers that the gateway can call, each with the address that LiteLLM takes if a deployment has none.
-const PROVIDERS: [(&str, &str); 13] = [
-    ("openai", "https://api.openai.com/v1"),
-    ("anthropic", "https://api.anthropic.com"),
-    ("gemini", "https://generativelanguage.googleapis.com/v1beta/openai"),
-    ("cerebras", "https://api.cerebras.ai/v1"),
-    ("deepseek", "https://api.deepseek.com/v1"),
-    ("fireworks_ai", "https://api.fireworks.ai/inference/v1"),
-    ("groq", "https://api.groq.com/openai/v1"),
-    ("mistral", "https://api.mistral.ai/v1"),
-    ("ollama", "http://localhost:11434"),
-    ("ollama_chat", "http://localhost:11434"),
-    ("openrouter", "https://openrouter.ai/api/v1"),
-    ("together_ai", "https://api.together.xyz/v1"),
-    ("xai", "https://api.x.ai/v1"),
-];
-
-/// Providers whose own API the gateway does not speak.
-const OTHER_APIS: [&str; 4] = ["bedrock", "bedrock_converse", "sagemaker", "vertex_ai"];
+use crate::prices::Price;
 
 /// What LiteLLM puts between a provider and a model to choose one of the provider's APIs.
-const API_ROUTES: [&str; 3] = ["responses/", "o_series/", "gpt5_series/"];
-
-/// Where the requests of a deployment go.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Address {
-    /// The provider's name.
-    pub provider: String,
-    /// `None`: it is not in the file, or it may hold a secret.
-    pub url: Option<String>,
-    /// The environment variable with the key.
-    pub key_variable: Option<String>,
-}
+const API_ROUTES: [&str; 4] = ["model_router/", "responses/", "o_series/", "gpt5_series/"];
 
 /// A deployment, as the gateway needs it.
 #[derive(Clone, Debug)]
@@ -52,42 +23,8 @@ pub struct Target {
     pub names: Vec<(String, String)>,
     /// Its share of its model's requests.
     pub share: Share,
-}
-
-impl Address {
-    /// Reads the address of a deployment. It never takes a key, only the name of its variable.
-    pub fn from_params(provider: &str, params: &Node, config: &Node) -> Address {
-        let name = params.get_text("litellm_credential_name");
-        let mut credentials = config.get("credential_list").map(Node::items).unwrap_or_default().iter();
-        let shared = credentials.find(|entry| name.is_some() && entry.get_text("credential_name") == name);
-        let setting = |key| params.get_text(key).or_else(|| shared?.get("credential_values")?.get_text(key));
-        let default_url = PROVIDERS.iter().find(|(name, _)| *name == provider).map(|(_, url)| *url);
-        let is_safe_url = |url: &&str| {
-            (url.starts_with("http://") || url.starts_with("https://"))
-                && url.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/._-".contains(&byte))
-                && !url.contains("/sk-")
-        };
-        let url = setting("api_base").map_or(default_url, |url| Some(url).filter(is_safe_url));
-        let is_variable = |name: &&str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        let named_variable =
-            setting("api_key").and_then(|key| key.strip_prefix("os.environ/")).filter(is_variable);
-        let provider = if provider.is_empty() || provider.starts_with("sk-") { "provider" } else { provider };
-        let provider = sanitize(provider, 40).replace(['.', '-'], "_");
-        let needs_key = setting("api_key").is_some()
-            || !["ollama", "hosted_vllm"].iter().any(|own| provider.starts_with(own));
-        Address {
-            url: url.filter(|_| !OTHER_APIS.contains(&provider.as_str())).map(str::to_owned),
-            key_variable: named_variable
-                .map(str::to_owned)
-                .or(needs_key.then(|| format!("{}_API_KEY", provider.to_uppercase()))),
-            provider,
-        }
-    }
-
-    /// The region of OpenAI's addresses such as `eu.api.openai.com`.
-    pub fn region(&self) -> Option<&str> {
-        Some(self.url.as_deref()?.strip_prefix("https://")?.split_once(".api.openai.com")?.0)
-    }
+    /// Its prices, by the pattern of the names that callers send.
+    pub prices: BTreeMap<String, Price>,
 }
 
 /// The name that a provider has for what LiteLLM calls `model`. `None`: it is not in the file.

@@ -108,7 +108,7 @@ fn a_configuration_becomes_a_plan_with_its_origins() {
         "    match: { labels: { tag.nightly: yes } }\n    period: { limit: 5 USD, every: day }\n",
         "    chat-large: { input: 2.50 USD, output: 10 USD } # config.yaml:2\n",
         "    claude: { input: 3 USD, output: 15 USD } # config.yaml:15\n",
-        "  unknown: { input: 3 USD, output: 15 USD }",
+        "  unknown: refuse",
     ] {
         assert!(imported.document.contains(part), "{part}\nis not in\n{}", imported.document);
     }
@@ -254,7 +254,7 @@ fn a_price_list_has_the_other_prices() {
     let prices = plan_of(&imported).prices.unwrap();
     let input = |model: &str| prices.price(model).map(|price| price.input);
     let found = ["mine", "ours", "m/large", "other"].map(input);
-    assert_eq!(found, [3_000_000, 3_000_000, 1_000_000, 3_000_000].map(Some), "{}", imported.document);
+    assert_eq!(found, [Some(3_000_000), Some(3_000_000), Some(1_000_000), None], "{}", imported.document);
     assert!(notes.text().contains("config.yaml:4: model other: has no price"), "{}", notes.text());
 }
 

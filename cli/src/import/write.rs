@@ -2,23 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::limits::{DURATION_MS_MAX, PRICES_PER_PLAN_MAX};
+use holdfast_ledger::limits::DURATION_MS_MAX;
 use holdfast_ledger::plan::pattern_of;
-use holdfast_yaml::At;
 
 use super::allowance::Allowance;
 use super::budget::{Budget, CURRENCY, LimitKind};
 use super::inventory::{Inventory, NO_TEAM, User};
 use super::limits::Limit;
-use super::models::ModelGroup;
 use super::names::{END_USER, ORGANIZATION, TAG};
-use super::notes::Notes;
 use super::rows::Level;
-use crate::prices::{Item, Price, write_price, write_word};
+use crate::prices::write_word;
 use crate::show::one_line;
 
 const HEAD: &str = "\
-# Every request is in the shadow lane: it is counted, and nobody is refused. `holdfast plan status` shows who would have been
+# Every request is in the shadow lane: it is counted, and no limit refuses it. `holdfast plan status` shows who would have been
 # refused, and by which limit. Then change `rollout` to a share such as 5%, and at last to enforce.
 schema: admissionBudget.v1
 ";
@@ -32,70 +29,16 @@ routes:
 ";
 
 /// Writes the whole document. `source`: the name of LiteLLM's file.
-pub fn render_plan(source: &str, inventory: &Inventory, limits: &[Limit], notes: &mut Notes) -> String {
+pub fn render_plan(source: &str, inventory: &Inventory, limits: &[Limit], prices: &str) -> String {
     let mut text =
         format!("# The limits of {}, imported by `holdfast import litellm`.\n{HEAD}", one_line(source));
     text += &format!("currency: {CURRENCY}\n{ROUTES}");
-    text += &render_prices(inventory, limits, notes);
+    text += prices;
     text += &render_labels(inventory, limits);
     text += &render_limits(inventory, limits);
     text += &inventory.allowed_models.write();
     text += &render_tenants(inventory, limits);
     text
-}
-
-/// The price book. A request for a model without a price would be refused, so such models get the price of the most expensive
-/// model.
-fn render_prices(inventory: &Inventory, limits: &[Limit], notes: &mut Notes) -> String {
-    let has_money = limits.iter().any(|limit| matches!(limit.kind, LimitKind::Money(_)));
-    let mut lines: BTreeMap<&str, (&At, &Price)> = BTreeMap::new();
-    for group in &inventory.models {
-        for (pattern, price) in &group.prices {
-            lines.entry(pattern).or_insert((&group.at, price));
-        }
-        let own = group.prices.get(&group.pattern);
-        for (alias, price) in group.aliases.iter().filter_map(|alias| Some((alias, own?))) {
-            lines.entry(alias).or_insert((&group.at, price));
-        }
-    }
-    if lines.is_empty() && !has_money {
-        return String::new();
-    }
-    let cost = if inventory.is_price_needed {
-        "it is refused"
-    } else if lines.is_empty() {
-        "it costs nothing"
-    } else {
-        "it costs as much as the dearest model"
-    };
-    note_unpriced(&inventory.models, cost, notes);
-    let left_out = lines.len().saturating_sub(PRICES_PER_PLAN_MAX);
-    if let Some((pattern, (at, _))) = lines.iter().nth(PRICES_PER_PLAN_MAX) {
-        let text = format!("{left_out} models have no price here: a plan has at most {PRICES_PER_PLAN_MAX}");
-        notes.add(at, *pattern, text);
-    }
-    let mut text = "\nprices:\n".to_owned();
-    text += if lines.is_empty() { "  models: {}\n" } else { "  models:\n" };
-    let mut highest_price = Price::default();
-    highest_price.base.rates = [(Item::Input, 0), (Item::Output, 0)].into();
-    for (pattern, (at, price)) in lines.into_iter().take(PRICES_PER_PLAN_MAX) {
-        for (class, highest) in &mut highest_price.base.rates {
-            *highest = (*highest).max(price.base.cost(*class).unwrap_or_default());
-        }
-        text += &format!("    {}: {} # {at}\n", write_word(pattern), write_price(price, CURRENCY));
-    }
-    let unknown =
-        if inventory.is_price_needed { "refuse".to_owned() } else { write_price(&highest_price, CURRENCY) };
-    text + &format!("  unknown: {unknown} # all other models\n")
-}
-
-fn note_unpriced(models: &[ModelGroup], cost: &str, notes: &mut Notes) {
-    for group in models.iter().filter(|group| group.prices.is_empty()) {
-        let text = format!(
-            "has no price in this file, so {cost}; give LiteLLM's price list with --prices, or write its price into the plan"
-        );
-        notes.add(&group.at, format!("model {}", group.name), text);
-    }
 }
 
 fn render_limits(inventory: &Inventory, limits: &[Limit]) -> String {

@@ -1,7 +1,7 @@
 //! What requests cost under imported prices, for each kind of field.
 #![allow(clippy::unwrap_used)]
 
-use holdfast_ledger::plan::{Metered, PriceBook, TokenClasses};
+use holdfast_ledger::plan::{Metered, PriceBook, TokenClasses, UtcTime};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Map, Value, json};
@@ -309,4 +309,57 @@ fn random_lists_become_valid_plans() {
         models += book(&list).0.models.len();
     }
     assert!(models > 1_000, "{models}");
+}
+
+#[test]
+fn a_scheduled_price_applies_from_its_date() {
+    let changes = json!([
+        {"effective_at": "2099-01-01T00:00:00+01:00", "output_cost_per_token": 9e-6, "cache_read_input_token_cost": null},
+        {"effective_at": "2020-01-01T08:00:00Z", "input_cost_per_token": 2e-6, "source": "a page"},
+    ]);
+    let more = json!({"cache_read_input_token_cost": 1e-7, "scheduled_pricing": changes});
+    let (book, notes) = book(&json!({"flash": chat("maker", more)}));
+    assert_eq!(notes, [""; 0]);
+    let from = "2098-12-31T23:00:00Z".parse::<UtcTime>().unwrap().unix_ms();
+    for (unix_ms, wanted) in [(from - 1, 7_100), (from, 13_000)] {
+        assert_eq!(cost(&book.at(unix_ms), "flash", "input:1000 cached:1000 output:1000"), wanted);
+    }
+}
+
+#[test]
+fn a_plan_reads_a_time_as_the_calendar_does() {
+    let mut random = ChaCha8Rng::seed_from_u64(1);
+    for _ in 0..5_000 {
+        let time = jiff::Timestamp::from_second(random.random_range(0..250_000_000_000)).unwrap();
+        let read: UtcTime = time.to_string().parse().unwrap();
+        assert_eq!((read.unix_ms() as i64, read.to_string()), (time.as_millisecond(), time.to_string()));
+        let mut changed = time.to_string().into_bytes();
+        changed[random.random_range(0..20_usize)] = random.random_range(b'+'..=b':');
+        let changed = String::from_utf8(changed).unwrap();
+        if let Ok(read) = changed.parse::<UtcTime>() {
+            assert_eq!(read.unix_ms() as i64, changed.parse::<jiff::Timestamp>().unwrap().as_millisecond());
+        }
+    }
+}
+
+#[test]
+fn numbers_in_quotes_are_numbers() {
+    let more = json!({"input_cost_per_token": "2e-6", "max_input_tokens": "1000", "max_output_tokens": "50"});
+    let (lines, _) = import(&json!({"quoted": chat("maker", more)}).to_string(), &[], &[]);
+    assert_eq!(lines, ["quoted: { input: 2 USD, output: 5 USD, input_max: 1000, output_max: 50 }"]);
+}
+
+#[test]
+fn openais_higher_search_fee_is_only_for_its_earlier_tool() {
+    let with_fee = |fee: f64| {
+        chat("openai", json!({"search_context_cost_per_query": {"search_context_size_medium": fee}}))
+    };
+    let (book, _) = book(&json!({"gpt-4.1": with_fee(0.025), "gpt-5": with_fee(0.01), "o3": with_fee(0.01)}));
+    assert_costs(
+        &book,
+        &[
+            ("gpt-4.1", "web_search_requests:1", 10_000),
+            ("gpt-4.1", "web_search_requests:1 search_tool=preview", 25_000),
+        ],
+    );
 }

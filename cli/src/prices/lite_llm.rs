@@ -8,16 +8,17 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::limits::FACTOR_PERCENT_MAX;
+use holdfast_ledger::limits::{FACTOR_PERCENT_MAX, PRICE_DATES_MAX};
 use holdfast_ledger::plan::Conditions;
 use serde_json::value::RawValue;
 
 use super::lite_llm_fields::{Meaning, PICTURES, is_price, parse_field_name};
 use super::pictures::{self, Variant};
 use super::price::{IMAGE_OUTPUT, IMAGES, INPUT_IMAGES, Item, PIXELS, SPEED, make_condition};
+use super::schedule::{self, Schedule};
 use super::{
-    Decimal, Draft, Fields, Model, Reader, Reason, fields, has_amount, nested_fields, parse_whole_number,
-    text,
+    Decimal, Draft, Fields, Model, Reader, Reason, fields, has_amount, nested_fields, now_ms, parse_number,
+    parse_whole_number, text,
 };
 
 /// Entries that are not models.
@@ -51,8 +52,10 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
     let mut drafts = Vec::new();
     let usual_fees = usual_search_fees(entries);
     let mut variants = Variants::new();
+    let now_ms = now_ms();
     for (key, entry) in entries.iter().filter(|(key, _)| !OTHER_ENTRIES.contains(&key.as_str())) {
         let Some(fields) = fields_of(entries, entry) else { continue };
+        let Schedule { current: fields, later } = Schedule::read(fields, now_ms);
         let text_field = |name: &str| fields.get(name).and_then(|value| text(value)).unwrap_or_default();
         let provider = text_field("litellm_provider");
         let mode = text_field("mode");
@@ -63,25 +66,29 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
             continue;
         }
 
-        let mut draft = Draft::new(key, name, &provider);
-        draft.model.is_plain = name == key;
-        draft.is_text = TEXT_MODES.contains(&mode.as_str());
-        draft.mode = mode;
-        if draft.is_text {
-            let read_tokens = |name: &str| fields.get(name).and_then(|tokens| parse_whole_number(tokens));
-            draft.model.price.input_max = read_tokens("max_input_tokens");
-            draft.model.price.output_max = read_tokens("max_output_tokens");
+        let read_draft = |fields: &Fields<'_>, reader: &mut Reader| {
+            let mut draft = Draft::new(key, name, &provider);
+            draft.model.is_plain = name == key;
+            draft.is_text = TEXT_MODES.contains(&mode.as_str());
+            draft.mode.clone_from(&mode);
+            read_fields(&mut draft, fields, variant.as_ref(), reader);
+            if draft.is_text {
+                complete_text_model(&mut draft, fields, usual_fees.get(&provider).copied(), reader);
+            }
+            add_defaults(&mut draft);
+            draft
+        };
+        let mut draft = read_draft(&fields, reader);
+        for (from, fields) in later {
+            let later_draft = read_draft(&fields, reader);
+            // The price of a variant becomes a part of another entry's price.
+            if variant.is_none() && later_draft.is_priced() && draft.model.price.later.len() < PRICE_DATES_MAX
+            {
+                draft.model.price.later.extend(reader.finish(later_draft).map(|model| (from, model.price)));
+            } else {
+                draft.left_out.push(schedule::FIELD.to_owned());
+            }
         }
-        read_fields(&mut draft, &fields, variant.as_ref(), reader);
-        if let Some(fee) = usual_fees.get(&provider)
-            && draft.is_text
-            && !fields.contains_key(SEARCH_FEES)
-            && let Some(fee) = reader.convert_amount(key, fee, 6)
-        {
-            draft.model.price.put(Conditions::new(), None, Item::Each("web_search_requests"), fee);
-            reader.notes.add(Reason::UsualSearchFee, key, "");
-        }
-        add_defaults(&mut draft);
 
         // A variant with a price per image is merged later. Every other entry is a model.
         let price = draft.model.price.base.cost(IMAGES);
@@ -100,6 +107,31 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
     }
     merge_variants(variants, &mut drafts);
     drafts.into_iter().filter_map(|draft| reader.finish(draft)).collect()
+}
+
+/// Reads the model's maxima, and gives it the fee that its maker usually takes for a search.
+fn complete_text_model(
+    draft: &mut Draft,
+    fields: &Fields<'_>,
+    usual_fee: Option<&RawValue>,
+    reader: &mut Reader,
+) {
+    const SEARCHES: Item = Item::Each("web_search_requests");
+    let Model { key, provider, price, .. } = &mut draft.model;
+    let read_tokens = |name: &str| fields.get(name).and_then(|tokens| parse_whole_number(tokens));
+    price.input_max = read_tokens("max_input_tokens");
+    price.output_max = read_tokens("max_output_tokens");
+    let Some(usual_fee) = usual_fee.and_then(|fee| reader.convert_amount(key, fee, 6)) else { return };
+    if !fields.contains_key(SEARCH_FEES) {
+        price.put(Conditions::new(), None, SEARCHES, usual_fee);
+        reader.notes.add(Reason::UsualSearchFee, key, "");
+    } else if let Some(fee) =
+        price.base.rates.get_mut(&SEARCHES).filter(|fee| provider == "openai" && **fee > usual_fee)
+    {
+        // OpenAI takes the higher fee only for its tool `web_search_preview`.
+        let listed_fee = std::mem::replace(fee, usual_fee);
+        price.put(make_condition("search_tool", "preview"), None, SEARCHES, listed_fee);
+    }
 }
 
 /// Adds the variants' prices to their model. If the model has no entry of its own, its first variant takes that role.
@@ -262,7 +294,7 @@ fn read_searches(draft: &mut Draft, name: &str, value: &RawValue, reader: &mut R
 fn read_factors(draft: &mut Draft, name: &str, value: &RawValue, reader: &mut Reader) {
     for (field, value) in fields(value).unwrap_or_default() {
         let is_word = super::is_word(&field) && field.bytes().all(|byte| byte.is_ascii_lowercase());
-        let Some(factor) = Decimal::parse(value.get()).filter(|_| is_word) else {
+        let Some(factor) = parse_number(value).filter(|_| is_word) else {
             if is_price(&field) || is_price(value.get()) {
                 draft.leave_out(&format!("{name}.{field}"), value);
             }
@@ -281,7 +313,7 @@ fn read_factors(draft: &mut Draft, name: &str, value: &RawValue, reader: &mut Re
 /// Reads the factor of the provider's address in one region, which ends the name of the field, or in every region.
 fn read_region(draft: &mut Draft, name: &str, value: &RawValue, _: &mut Reader) {
     let region = name.split_once("multiplier_").map_or("", |(_, region)| region);
-    match Decimal::parse(value.get()).and_then(|factor| factor.scale_and_round_up(6)) {
+    match parse_number(value).and_then(|factor| factor.scale_and_round_up(6)) {
         Some((millionths, _)) => drop(draft.model.regions.insert(region.to_owned(), millionths)),
         None => draft.leave_out(name, value),
     }

@@ -9,9 +9,14 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::credential::SecretHash;
 use holdfast_yaml::{Entry, Limits, Node, read_strict};
+use jiff::civil::Date;
 
 const IMPORTED: &str = " # imported ";
 const OWN: &str = " # own price";
+
+/// A comment line that begins so says when the plan has got prices from a list. Its date follows [`READ_ON`].
+const SOURCE: &str = "# From the price list";
+const READ_ON: &str = ", read on ";
 
 /// Hexadecimal digits of a digest.
 const DIGITS: usize = 6;
@@ -57,6 +62,26 @@ pub fn write_marks(document: &str, marks: &BTreeMap<String, Origin>) -> String {
         }
     }
     marked
+}
+
+fn find_source(document: &str) -> Option<&str> {
+    document.lines().map(str::trim).find(|line| line.starts_with(SOURCE) && line.contains(READ_ON))
+}
+
+/// When the plan has last got prices from a list.
+pub fn read_import_date(document: &str) -> Option<Date> {
+    find_source(document)?.split_once(READ_ON)?.1.trim_suffix('.').parse().ok()
+}
+
+/// The document, which says that it has got prices from a list today.
+pub fn write_import_date(document: &str) -> String {
+    let line = format!("{SOURCE} of the last import{READ_ON}{}.", jiff::Timestamp::now().strftime("%F"));
+    if let Some(before) = find_source(document) {
+        return document.replacen(before, &line, 1);
+    }
+    let newline = if document.contains("\r\n") { "\r\n" } else { "\n" };
+    let end = if document.ends_with('\n') { "" } else { newline };
+    format!("{document}{end}{line}{newline}")
 }
 
 fn remove_marks(line: &str) -> String {

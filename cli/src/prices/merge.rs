@@ -1,4 +1,4 @@
-//! Merges two prices of a model into one, under which every usage costs at least as much as under either.
+//! Merges several prices of a model into one, under which every usage costs at least as much as under each of them.
 //!
 //! A plan derives what a price leaves out, so the higher of the written amounts is not enough. Instead, each amount of
 //! the result is the higher of those that the ledger bills under the same options and for the same length of prompt.
@@ -8,8 +8,10 @@ use std::iter::once;
 use std::sync::Arc;
 
 use holdfast_ledger::Plan;
-use holdfast_ledger::plan::{self, Conditions, Metered, TOKENS_PER_PRICE, TokenClasses};
+use holdfast_ledger::limits::{FACTOR_PERCENT_MAX, PRICE_CONDITIONS_MAX, PRICE_DATES_MAX};
+use holdfast_ledger::plan::{self, Conditions, Metered, TOKENS_PER_PRICE, TokenClasses, UPSTREAM};
 
+use super::is_word;
 use super::price::{Item, Price, Rates, Table, scale_amount};
 use super::write::write_price;
 
@@ -22,44 +24,123 @@ struct Tariff {
     percents: Vec<u32>,
 }
 
+/// A price that is merged.
+struct Source<'a> {
+    price: &'a Price,
+    parsed: Arc<plan::Price>,
+}
+
+/// The places at which the merged price needs an amount.
+struct Shape {
+    lengths: BTreeSet<u64>,
+    items: BTreeSet<Item>,
+    /// The conditions of its tables.
+    combinations: BTreeSet<Conditions>,
+    /// The conditions of its factors.
+    factors: BTreeSet<Conditions>,
+}
+
 /// Merges two prices. If a plan cannot hold one of them, returns that one, so that the check of the plan reports it.
 pub fn merge_prices(one: &Price, other: &Price) -> Price {
-    let mut sources = Vec::new();
-    for price in [one, other] {
-        let Some(parsed) = parse_as_in_plan(price) else { return price.clone() };
-        sources.push((price, parsed));
-    }
-    let source_tables: Vec<&Table> =
-        [one, other].into_iter().flat_map(|price| once(&price.base).chain(price.tables.values())).collect();
-    let lengths: BTreeSet<u64> = source_tables.iter().flat_map(|table| table.above.keys().copied()).collect();
-    let items = list_items(&source_tables);
-    let combinations = combine_conditions(one.tables.keys().chain(other.tables.keys()));
+    merge(&[one, other], &[])
+}
 
-    // Both models must accept the maximum of a completion.
-    let output_max = one.output_max.into_iter().chain(other.output_max).min();
-    let mut merged = Price { input_max: one.input_max.max(other.input_max), output_max, ..Price::default() };
-    for options in &combinations {
-        let tariffs: Vec<Tariff> = sources
-            .iter()
-            .flat_map(|(price, parsed)| list_tariffs(price, parsed, options, &combinations))
-            .collect();
-        let table = merged.table(options.clone());
-        for above in once(None).chain(lengths.iter().copied().map(Some)) {
-            for item in &items {
-                let highest = tariffs.iter().filter_map(|tariff| tariff.find_rate(*item, above)).max();
-                table.rates_mut(above).extend(highest.map(|amount| (*item, amount)));
-            }
-        }
+/// A price that is `usual`, except at these upstreams.
+pub fn merge_by_upstream(usual: &Price, upstreams: &[(&str, &Price)]) -> Price {
+    merge(&[usual], upstreams)
+}
+
+fn merge(usual: &[&Price], upstreams: &[(&str, &Price)]) -> Price {
+    let (names, own): (Vec<&str>, Vec<&Price>) = upstreams.iter().copied().unzip();
+    let prices = [usual, &own].concat();
+    let merge_at = |time| merge_present(&Vec::from_iter(prices.iter().map(|price| price.at(time))), &names);
+    let times = BTreeSet::from_iter(prices.iter().flat_map(|price| price.later.keys().copied()));
+    let later = times.into_iter().take(PRICE_DATES_MAX).map(|time| (time, merge_at(Some(time)))).collect();
+    Price { later, ..merge_at(None) }
+}
+
+/// The last prices are those of `upstreams`.
+fn merge_present(prices: &[&Price], upstreams: &[&str]) -> Price {
+    let mut sources = Vec::new();
+    for price in prices {
+        let Some(parsed) = parse_as_in_plan(price) else { return (*price).clone() };
+        sources.push(Source { price, parsed });
     }
-    // A discount of only one price stays as 100 %, since the gateway refuses a service tier that has no price.
-    for conditions in one.factors.keys().chain(other.factors.keys()) {
-        if !combinations.contains(conditions) {
-            let percent_in = |price: &Price| price.factors.get(conditions).copied().unwrap_or(100);
-            merged.factors.insert(conditions.clone(), percent_in(one).max(percent_in(other)));
-        }
+    let shape = Shape::of(&sources);
+    let (usual_sources, own_sources) = sources.split_at(sources.len() - upstreams.len());
+    let usual = shape.fill(usual_sources);
+    let mut merged = usual.clone();
+    for (upstream, source) in upstreams.iter().zip(own_sources.chunks(1)).filter(|(name, _)| is_word(name)) {
+        add_upstream(&mut merged, upstream, shape.fill(source), &usual);
     }
+    if merged.tables.len() + merged.factors.len() > PRICE_CONDITIONS_MAX {
+        merged = shape.fill(&sources);
+    }
+    merged.input_max = sources.iter().filter_map(|source| source.price.input_max).max();
+    // All models must accept the maximum of a completion.
+    merged.output_max = sources.iter().filter_map(|source| source.price.output_max).min();
     drop_derived_rates(&mut merged);
     merged
+}
+
+/// Adds the conditions under which an upstream has its `own` price instead of the `usual` one. Both have the same shape.
+fn add_upstream(merged: &mut Price, upstream: &str, own: Price, usual: &Price) {
+    let at_upstream = |mut conditions: Conditions| {
+        conditions.insert(UPSTREAM.to_owned(), upstream.to_owned());
+        conditions
+    };
+    if own.base != usual.base || own.tables != usual.tables {
+        let tables = once((Conditions::new(), own.base)).chain(own.tables);
+        merged.tables.extend(tables.map(|(conditions, table)| (at_upstream(conditions), table)));
+    }
+    // Factors are multiplied, so this one corrects the usual one.
+    for ((conditions, percent), &usual) in own.factors.into_iter().zip(usual.factors.values()) {
+        if percent != usual && usual > 0 {
+            merged
+                .factors
+                .insert(at_upstream(conditions), (percent * 100).div_ceil(usual).min(FACTOR_PERCENT_MAX));
+        }
+    }
+}
+
+impl Shape {
+    fn of(sources: &[Source<'_>]) -> Shape {
+        let prices = || sources.iter().map(|source| source.price);
+        let tables =
+            Vec::from_iter(prices().flat_map(|price| once(&price.base).chain(price.tables.values())));
+        let combinations = combine_conditions(prices().flat_map(|price| price.tables.keys()));
+        let factors = prices().flat_map(|price| price.factors.keys());
+        Shape {
+            lengths: tables.iter().flat_map(|table| table.above.keys().copied()).collect(),
+            items: list_items(&tables),
+            factors: factors.filter(|conditions| !combinations.contains(*conditions)).cloned().collect(),
+            combinations,
+        }
+    }
+
+    /// The price that has the highest amount of these sources at each place.
+    fn fill(&self, sources: &[Source<'_>]) -> Price {
+        let mut filled = Price::default();
+        for options in &self.combinations {
+            let of_source =
+                |source: &Source<'_>| list_tariffs(source.price, &source.parsed, options, &self.combinations);
+            let tariffs = Vec::from_iter(sources.iter().flat_map(of_source));
+            let table = filled.table(options.clone());
+            for above in once(None).chain(self.lengths.iter().copied().map(Some)) {
+                for item in &self.items {
+                    let highest = tariffs.iter().filter_map(|tariff| tariff.find_rate(*item, above)).max();
+                    table.rates_mut(above).extend(highest.map(|amount| (*item, amount)));
+                }
+            }
+        }
+        // A discount of only one price stays as 100 %, since the gateway refuses a service tier that has no price.
+        for conditions in &self.factors {
+            let percents =
+                sources.iter().map(|source| source.price.factors.get(conditions).copied().unwrap_or(100));
+            filled.factors.extend(percents.max().map(|percent| (conditions.clone(), percent)));
+        }
+        filled
+    }
 }
 
 /// The price as the ledger reads it from a plan.
@@ -305,6 +386,39 @@ mod tests {
                 for _ in 0..100 {
                     let used = draw_usage(&mut random);
                     assert!(merged.bill(&used).cost() >= source.bill(&used).cost(), "seed {seed}: {used:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn each_upstream_keeps_its_own_price_before_and_after_a_date() {
+        let from: plan::UtcTime = "2099-01-01".parse().unwrap();
+        let in_force = |price: &Price, unix_ms| {
+            let models = [(String::new(), parse_as_in_plan(price).unwrap())].into();
+            plan::PriceBook { models, ..Default::default() }.at(unix_ms).models.remove("").unwrap()
+        };
+        for seed in 0..100 {
+            let mut random = ChaCha8Rng::seed_from_u64(seed);
+            let [mut one, other, later] = [(); 3].map(|()| {
+                let mut price = draw_price(&mut random);
+                // What only one price has is not free at the other, and tables that tie are merged.
+                price.retain(|item, _| item.is_class());
+                price.tables.retain(|conditions, _| conditions.keys().eq([SERVICE_TIER]));
+                price.factors.retain(|conditions, _| conditions.keys().eq([SPEED]));
+                price.factors.values_mut().for_each(|percent| *percent = (*percent).min(200));
+                price
+            });
+            let first = one.clone();
+            one.later.insert(from, later.clone());
+            let merged = merge_by_upstream(&other, &[("a", &one), ("b", &other)]);
+            for (unix_ms, upstream, source) in
+                [(0, "a", &first), (from.unix_ms(), "a", &later), (from.unix_ms(), "b", &other)]
+            {
+                let [merged, source] = [&merged, source].map(|price| in_force(price, unix_ms));
+                for _ in 0..30 {
+                    let used = draw_usage(&mut random).with_option(UPSTREAM, upstream);
+                    assert_eq!(merged.bill(&used).cost(), source.bill(&used).cost(), "seed {seed}: {used:?}");
                 }
             }
         }

@@ -13,6 +13,7 @@ mod notes;
 mod pictures;
 mod price;
 mod retired;
+pub mod schedule;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -26,7 +27,7 @@ pub use choose::{Choice, check_pattern, check_provider, choose, drop_excess_mode
 pub use holdfast_gateway::review::edit::write_word;
 pub use holdfast_spreadsheet::Decimal;
 pub use lite_llm_fields::is_price;
-pub use merge::merge_prices;
+pub use merge::{merge_by_upstream, merge_prices};
 pub use notes::{Notes, Reason};
 use price::{IMAGE_OUTPUT, IMAGES, INPUT_IMAGES, PIXELS};
 pub use price::{Item, Price};
@@ -170,9 +171,19 @@ fn is_word(text: &str) -> bool {
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
 }
 
-/// A whole number that is not negative.
+/// The time for prices, ms since the Unix epoch.
+pub fn now_ms() -> u64 {
+    jiff::Timestamp::now().as_millisecond().try_into().unwrap_or(0)
+}
+
+/// A number that is not negative. Some lists have their numbers in quotes.
+fn parse_number(value: &RawValue) -> Option<Decimal> {
+    Decimal::parse(value.get().trim_matches('"'))
+}
+
+/// The same, rounded up to a whole number.
 fn parse_whole_number(value: &RawValue) -> Option<u64> {
-    Decimal::parse(value.get())?.scale_and_round_up(0).map(|(number, _)| number)
+    parse_number(value)?.scale_and_round_up(0).map(|(number, _)| number)
 }
 
 /// Whether a value has an amount that is not 0.
@@ -213,7 +224,7 @@ impl Reader {
         if value.get() == "null" {
             return None;
         }
-        let dollars = Decimal::parse(value.get()).map(|dollars| dollars.multiply(count));
+        let dollars = parse_number(value).map(|dollars| dollars.multiply(count));
         let amount = dollars.and_then(|dollars| dollars.multiply(self.rate).scale_and_round_up(power));
         if amount.is_none() {
             self.notes.add(Reason::Unreadable, model, value.get());
@@ -249,6 +260,10 @@ impl Reader {
         }
         // In a price list, 0 means that cache writes cost no more than the rest of the prompt.
         price.retain(|item, amount| amount > 0 || !matches!(item, Item::CacheWrite | Item::CacheWriteHour));
+        // The same holds for a service tier's cached tokens, if the model has no price for those.
+        if !price.base.rates.contains_key(&Item::Cached) {
+            price.retain(|item, amount| amount > 0 || item != Item::Cached);
+        }
         price.normalize();
         Some(model)
     }

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::limits::FACTOR_PERCENT_MAX;
-use holdfast_ledger::plan::{self, CLASSES, Conditions, TOKEN_PARTS, TOKENS_PER_PRICE};
+use holdfast_ledger::plan::{self, CLASSES, Conditions, TOKEN_PARTS, TOKENS_PER_PRICE, UtcTime};
 
 /// The option that names the service tier.
 pub const SERVICE_TIER: &str = "service_tier";
@@ -77,6 +77,8 @@ pub struct Price {
     pub input_max: Option<u64>,
     /// The longest completion that the model takes, tokens.
     pub output_max: Option<u64>,
+    /// Whole prices that replace this one, by their beginning.
+    pub later: BTreeMap<UtcTime, Price>,
 }
 
 /// The condition that an option has a value.
@@ -249,6 +251,11 @@ impl Price {
         if conditions.is_empty() { &mut self.base } else { self.tables.entry(conditions).or_default() }
     }
 
+    /// The price that is in force at a time. `None` stands for the present.
+    pub fn at(&self, time: Option<UtcTime>) -> &Price {
+        time.and_then(|time| self.later.range(..=time).next_back()).map_or(self, |(_, price)| price)
+    }
+
     /// Sets a price. Of two for the same thing, the higher one counts.
     pub fn put(&mut self, conditions: Conditions, above: Option<u64>, item: Item, amount: u64) {
         let known = self.table(conditions).rates_mut(above).entry(item).or_default();
@@ -311,6 +318,9 @@ impl Price {
             .extend(tiers.chain(before.factors.clone()).filter(|(conditions, _)| !is_listed(conditions)));
 
         let mut has_own_amounts = false;
+        for later in self.later.values_mut() {
+            has_own_amounts |= later.keep_unlisted(before);
+        }
         for (conditions, table) in before.tables.iter().filter(|(conditions, _)| !is_listed(conditions)) {
             self.tables.insert(conditions.clone(), Table::from_plan(table, before));
             has_own_amounts = true;
@@ -324,6 +334,9 @@ impl Price {
 
     /// Multiplies all amounts that factors change. `millionths`: 1 100 000 adds a tenth.
     pub fn scale(&mut self, millionths: u64) {
+        for later in self.later.values_mut() {
+            later.scale(millionths);
+        }
         for (item, amount) in self.all_rates().flatten() {
             if !matches!(item, Item::Each(_)) {
                 *amount = scale_amount(*amount, (millionths, 1_000_000));

@@ -18,12 +18,14 @@ use super::price::{Item, Price, Rates, SERVICE_TIER, Table};
 pub struct Line {
     /// Its key, in quotes if YAML needs them.
     key: String,
-    /// The keys of its price with their values, except for the two below.
+    /// The keys of its price with their values, except for the three below.
     parts: Vec<String>,
     /// The longest completion that the model takes, tokens.
     pub output_max: Option<u64>,
     /// Whether the price has `final`.
     pub is_final: bool,
+    /// The key `from` with its value. It comes last.
+    later: Option<String>,
 }
 
 impl fmt::Display for Line {
@@ -60,7 +62,9 @@ impl Line {
 
     fn from_price(key: String, price: &Price, currency: &str) -> Line {
         let output_max = price.output_max.filter(is_token_count);
-        Line { key, parts: write_parts(price, currency), output_max, is_final: false }
+        let mut parts = write_parts(price, &price.base.without_default_classes(), currency);
+        parts.extend(price.input_max.filter(is_token_count).map(|tokens| format!("input_max: {tokens}")));
+        Line { key, parts, output_max, is_final: false, later: write_later(price, currency) }
     }
 
     /// Its price, in braces.
@@ -68,6 +72,7 @@ impl Line {
         let mut parts = self.parts.clone();
         parts.extend(self.output_max.map(|tokens| format!("output_max: {tokens}")));
         parts.extend(self.is_final.then(|| "final: true".to_owned()));
+        parts.extend(self.later.clone());
         in_braces(&parts)
     }
 
@@ -87,7 +92,28 @@ fn is_token_count(tokens: &u64) -> bool {
     (1..=u64::from(u32::MAX)).contains(tokens)
 }
 
-fn write_parts(price: &Price, currency: &str) -> Vec<String> {
+/// The key `from`. A later price inherits what it leaves out, so it must name all that the price before it names.
+fn write_later(first: &Price, currency: &str) -> Option<String> {
+    let has_options = |price: &Price| !(price.factors.is_empty() && price.tables.is_empty());
+    let mut entries = Vec::new();
+    let mut before = first;
+    for (from, price) in &first.later {
+        let mut base = price.base.without_default_classes();
+        for item in before.base.without_default_classes().rates.into_keys() {
+            base.rates.entry(item).or_insert(price.base.cost(item).unwrap_or(0));
+        }
+        let mut parts = write_parts(price, &base, currency);
+        parts
+            .extend((base.above.is_empty() && !before.base.above.is_empty()).then(|| "above: {}".to_owned()));
+        parts.extend((has_options(before) && !has_options(price)).then(|| "when: {}".to_owned()));
+        entries.push(format!("\"{from}\": {}", in_braces(&parts)));
+        before = price;
+    }
+    write_section(&("from", entries))
+}
+
+/// `base`: the base prices, as they are to be written.
+fn write_parts(price: &Price, base: &Table, currency: &str) -> Vec<String> {
     let mut discounts = Vec::new();
     let mut surcharges = Vec::new();
     let mut when = Vec::new();
@@ -106,12 +132,10 @@ fn write_parts(price: &Price, currency: &str) -> Vec<String> {
     for (conditions, table) in &price.tables {
         when.push(format!("{}: {}", write_conditions(conditions), in_braces(&write_table(table, currency))));
     }
-    let mut parts = write_table(&price.base.without_default_classes(), currency);
+    let mut parts = write_table(base, currency);
     parts.extend(
         [("discount", discounts), ("surcharge", surcharges), ("when", when)].iter().filter_map(write_section),
     );
-    let input_max = price.input_max.filter(is_token_count);
-    parts.extend(input_max.map(|tokens| format!("input_max: {tokens}")));
     parts
 }
 

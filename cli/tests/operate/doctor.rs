@@ -142,7 +142,7 @@ fn doctor_passes_a_closed_cluster_with_tls_and_then_finds_what_goes_wrong() {
     let well = until(
         || observer(doctor),
         &[("quorum warning", "cannot lose")],
-        |report| checks(report, "ok").len() == 15,
+        |report| checks(report, "ok").len() == 16,
     );
     assert_eq!((&well["ok"], &well["of"]), (&json!(true), &json!(["node 1", "gateway gw-1"])));
 
@@ -278,7 +278,7 @@ fn without_a_quorum_doctor_calls_nothing_fine_that_it_could_not_check() {
         |report| {
             checks(report, "problem") == ["backups"]
                 && checks(report, "warning") == ["access"]
-                && checks(report, "ok").len() == 14
+                && checks(report, "ok").len() == 15
         },
     );
     assert_eq!(dev.ask(&["status"]).document()["warnings"], json!([]));
@@ -293,7 +293,7 @@ fn without_a_quorum_doctor_calls_nothing_fine_that_it_could_not_check() {
     until(
         || dev.ask(&["doctor"]),
         &wanted,
-        |report| checks(report, "ok") == ["names", "records", "models", "usage", "upstreams"],
+        |report| checks(report, "ok") == ["names", "records", "models", "prices", "usage", "upstreams"],
     );
     let text = run(folder.path(), &format!("--endpoints {} doctor", dev.node(1, "client")));
     assert!(text.stdout.contains("\ndisks         UNCHECKED  node 1, node 3: "), "{}", text.stdout);

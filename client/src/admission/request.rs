@@ -124,7 +124,7 @@ impl Bookkeeper for RequestContext {
     fn price(&self, terms: &Terms, usage: &Usage) -> UsageToBook {
         let requested = self.checked.model.as_ref().map_or("", ModelName::as_str);
         let mut to_book = usage.to_usage_to_book(&terms.reserved, |answered, used| {
-            Some((self.policy.bill(requested, answered, used)?, self.policy.generation()))
+            Some((self.policy.bill(requested, answered, usage.upstream(), used)?, self.policy.generation()))
         });
         if !to_book.end.estimated {
             to_book.end.actual = to_book.end.actual.with_proportional_money(&terms.reserved);

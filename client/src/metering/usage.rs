@@ -68,7 +68,7 @@ impl Usage {
     }
 
     /// Adds facts for the usage record, such as the upstream and the provider's id of the request. The model, tokens and prices of
-    /// [`Usage::new`] replace those in `details`.
+    /// [`Usage::new`] replace those in `details`. A price may depend on the upstream.
     pub fn details(mut self, details: v1::UsageDetails) -> Usage {
         self.details = Some(Box::new(details));
         self
@@ -78,6 +78,12 @@ impl Usage {
     pub fn estimated(mut self) -> Usage {
         self.is_estimated = true;
         self
+    }
+
+    /// The upstream that the details name. Empty if they name none.
+    #[cfg(feature = "admission")]
+    pub(crate) fn upstream(&self) -> &str {
+        self.details.as_ref().map_or("", |details| &details.upstream)
     }
 
     /// What to book. `bill` prices the tokens of a model, if it can, and names the generation of its plan.

@@ -113,3 +113,20 @@ async fn only_another_estimator_is_refused() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_pays_the_price_of_its_admission_and_of_its_upstream() {
+    let later = "output: 1 EUR, when: { upstream=azure: 150% }, from: { \"2030-01-01T00:00:10Z\": { input: 2 EUR } } }";
+    let world = World::new(&plan("", &PRICED.replace("output: 1 EUR }", later)));
+    let limiter = world.open();
+    let before = limiter.admit(chat("small").estimate(100, 0)).await.unwrap();
+    pass_seconds(10).await;
+    let after = limiter.admit(chat("small").estimate(100, 0)).await.unwrap();
+    for (admitted, upstream, wanted) in [(before, "", (Some(150), 100)), (after, "azure", (Some(300), 400))] {
+        let meter = admitted.meter();
+        let details = holdfast_client::v1::UsageDetails { upstream: upstream.into(), ..Default::default() };
+        meter.record(Usage::new("small", 100, 0).details(details));
+        admitted.finish().await;
+        assert_eq!((meter.reserved().get(Unit::Micros), world.line("acme", "money").used), wanted);
+    }
+}

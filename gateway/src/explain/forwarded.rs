@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use holdfast_client::admission::engine::Admission;
 use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::{CallError, ErrorReason, Failure, Unit, v1};
-use holdfast_proto::figures::add_cost;
+use holdfast_proto::figures::add_cost_at;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 
@@ -181,7 +181,9 @@ impl Trial<'_> {
             let lines = self.list_attempts(site, &named, &candidates, forecast);
             let counts_money = self.policy.counts_money(&named);
             if counts_money {
-                add_cost(&mut named, price.as_deref(), self.prompt_tokens);
+                let upstreams =
+                    candidates.in_group(&group).map(|candidate| candidate.upstream.config.name.clone());
+                add_cost_at(&mut named, price.as_deref(), self.prompt_tokens, &Vec::from_iter(upstreams));
             }
             let is_unpriced = counts_money && price.is_none();
             let rate_tokens = predict_rate_tokens(self.policy, &named, self.prompt_tokens, usual_completion);
@@ -227,7 +229,7 @@ impl Trial<'_> {
             let (_name, resolved) = self.policy.resolve_for_hold(requested.as_str());
             resolved.price.is_none()
         });
-        self.policy.complete_request(&mut request, self.prompt_tokens);
+        self.policy.complete_request(&mut request, self.prompt_tokens, None);
         let is_unpriced = lacks_price && self.policy.counts_money(&request);
         let model_refusal = checked.err().as_ref().map(convert_refusal);
         let answer = self.ask_ledger(&request, None, Some(v1::ExplainLines::default())).await?;

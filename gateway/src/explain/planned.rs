@@ -20,7 +20,7 @@ impl Trial<'_> {
     ) -> Result<Prediction, CallError> {
         let model_refusal = self.check_allowed_models(&request);
         let mut request = NamedRequest::from(request);
-        self.policy.complete_request(&mut request, self.prompt_tokens);
+        self.policy.complete_request(&mut request, self.prompt_tokens, upstream);
         let attempts = self.list_planned_attempts(&request, upstream);
         let ask = async |attempts: Vec<v1::UpstreamAttempt>| {
             let lines = v1::ExplainLines { attempts, is_complete: upstream.is_some() };

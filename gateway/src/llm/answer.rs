@@ -103,13 +103,17 @@ pub(crate) struct AnswerNames {
 }
 
 impl AnswerNames {
-    /// Takes the names that are not known yet.
+    /// Keeps the first id, and the last model: a stream may name a router before it names the model that has answered.
     pub(super) fn note(&mut self, id: Option<&RawValue>, model: Option<&RawValue>) {
         if self.id.is_empty() {
             self.id = read_as(id);
         }
-        if self.model.is_empty() {
-            self.model = redact_model(read_as(model));
+        // Most events repeat the model.
+        if model.is_some_and(|model| model.get().trim_matches('"') != self.model) {
+            let model: String = read_as(model);
+            if !model.is_empty() {
+                self.model = redact_model(model);
+            }
         }
     }
 }
@@ -152,8 +156,6 @@ pub(super) struct AnswerMetadata<'a> {
     pub(super) output: Option<&'a RawValue>,
     #[serde(borrow)]
     pub(super) tool_usage: Option<&'a RawValue>,
-    #[serde(borrow)]
-    pub(super) background_options: Option<&'a RawValue>,
     /// `/v1/messages`: its blocks, and why it has ended.
     #[serde(borrow)]
     pub(super) content: Option<&'a RawValue>,

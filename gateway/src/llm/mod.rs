@@ -57,7 +57,8 @@ pub use body::{Body, BodyError};
 pub(crate) use conversation::add_opening;
 pub use cost::bill_of_answer;
 pub(crate) use cost::{
-    ModelResolver, Pricing, RequestExtras, is_priced_option, list_container_ids, parse_gigabytes,
+    KNOWN_OPTIONS, ModelResolver, Pricing, RequestExtras, is_priced_option, list_container_ids,
+    parse_gigabytes,
 };
 pub(crate) use ended_response::EndedResponse;
 pub use estimate::{Estimate, bound_of, estimate, estimator_digest, satisfies_estimator};

@@ -4,6 +4,7 @@
 //! A `Step` says what an event contributes to the answer: for example nothing, content, or the end.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -35,6 +36,8 @@ pub struct Seen {
     unreported: Size,
     /// `/v1/messages`: the usage so far. Each event reports only a part of it.
     parts: UsageObject,
+    /// By the index of a choice, the tokens of its completion, if the choices report their own usage.
+    completions: BTreeMap<u8, u64>,
     /// `/v1/messages`: the reasoning that the running block has shown.
     pub(super) shown: Size,
     pub(crate) names: AnswerNames,
@@ -84,6 +87,8 @@ struct Choice<'a> {
     finish_reason: Option<&'a RawValue>,
     text: Option<OutputSize>,
     delta: Option<Message>,
+    /// Some providers report the usage only here.
+    usage: Option<Box<UsageObject>>,
 }
 
 /// An API's reader of events. It gets the event both parsed and as bytes, and returns `None` for events of other APIs.
@@ -211,7 +216,8 @@ impl Seen {
                 self.parts.update(part);
                 read(&self.parts)
             }
-            (usage, _) => usage.and_then(|usage| usage.read()),
+            (Some(usage), None) => usage.read(),
+            (None, _) => chunk.choices.as_ref().and_then(|choices| self.read_usage_of_choices(&choices.0)),
         };
 
         // Some providers report the final usage beside an empty choice.
@@ -224,6 +230,24 @@ impl Seen {
 
         // An event has only the usage if its list of choices is empty.
         usage.is_none() || chunk.choices.is_none_or(|choices| !choices.0.is_empty())
+    }
+
+    /// The usage of the whole answer, if one of these choices reports its own. The prompt counts once.
+    fn read_usage_of_choices(&mut self, choices: &[Choice<'_>]) -> Option<Usage> {
+        let mut whole = None;
+        for choice in choices {
+            let Some((object, usage)) =
+                choice.usage.as_ref().and_then(|object| Some((object, object.read()?)))
+            else {
+                continue;
+            };
+            self.names.charges.note_usage(&object.0);
+            let index = read_as::<u8>(choice.index);
+            self.completions.remove(&index);
+            whole = Some(usage.and_output(self.completions.values().copied().fold(0, u64::saturating_add)));
+            self.completions.insert(index, usage.classes.completion());
+        }
+        whole
     }
 
     /// Measures what the model has written in an event, and notes whether its choices or the stream have ended.

@@ -17,6 +17,7 @@ mod labels;
 mod model_edits;
 mod money;
 mod orphans;
+mod price_conditions;
 mod price_edits;
 mod replacement;
 mod requests;
@@ -190,6 +191,7 @@ impl Review {
             self.plan.labels.iter().filter_map(|(name, label)| self.check_missing_tenant_label(name, label)),
         );
         all_warnings.extend(self.check_model_spellings());
+        all_warnings.extend(self.check_price_conditions());
         all_warnings.sort_by_key(|warning| warning.line);
         all_warnings
     }
@@ -197,6 +199,7 @@ impl Review {
     /// The side effects of replacing the plan `before` by this one.
     pub fn list_edit_warnings(&self, before: &Plan) -> Vec<PlanError> {
         let mut warnings = self.list_dates_left_behind(before);
+        warnings.extend(self.list_prices_that_end(before));
         warnings.extend(self.check_counted_names(before));
         warnings
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use holdfast_client::admission::engine::policy::{PriceList, find_plain_entry, strip_date};
 use holdfast_proto::ledger::Unit;
-use holdfast_proto::ledger::plan::{CLASSES, Plan, PlanError, Price};
+use holdfast_proto::ledger::plan::{CLASSES, Plan, PlanError, Price, UtcTime};
 use holdfast_proto::money::short_decimal;
 use holdfast_yaml::Node;
 
@@ -30,10 +30,44 @@ fn price_of_class(price: &Price, class: &str) -> Option<u64> {
     CLASSES.iter().position(|known| *known == class).map(|at| price.classes()[at])
 }
 
+/// The keys of a price that hold for all its dates.
+const UNDATED: [&str; 4] = ["input_max", "output_max", "final", "from"];
+
+/// The price at a path of the plan's document.
+fn find_price<'a>(plan: &'a Plan, path: &[&str]) -> Option<&'a Price> {
+    let ["prices", "models", key, rest @ ..] = path else { return None };
+    let price = plan.prices.as_ref()?.models.get(*key)?;
+    match rest {
+        [] => Some(price),
+        ["from", time] => price.later.get(&time.parse().ok()?),
+        _ => None,
+    }
+}
+
 impl Review {
     /// As [`with_entries`] for `document`, which is the text of this plan. If the mapping is a model's price, all that depends on an
-    /// edited class of tokens follows it. `values` gets the classes that do.
+    /// edited class of tokens follows it. `values` gets the classes that do. If a later price of the model has begun, that one is edited.
     pub fn edit(
+        &self,
+        document: &str,
+        path: &[&str],
+        values: &mut BTreeMap<String, String>,
+    ) -> Option<String> {
+        let from = [path, &["from"]].concat();
+        let dates = find_price(&self.plan, path).and(self.find_node(&from)).map_or(&[][..], Node::entries);
+        let has_begun =
+            |time: &str| time.parse::<UtcTime>().is_ok_and(|time| time.unix_ms() <= crate::unix_ms());
+        let Some(current) = dates.iter().rfind(|entry| has_begun(&entry.key)) else {
+            return self.edit_mapping(document, path, values);
+        };
+        let (undated, mut dated) =
+            values.clone().into_iter().partition(|(key, _)| UNDATED.contains(&key.as_str()));
+        let edited = self.edit_mapping(document, &[&from[..], &[&current.key]].concat(), &mut dated)?;
+        values.extend(dated);
+        with_entries(&edited, path, &undated)
+    }
+
+    fn edit_mapping(
         &self,
         document: &str,
         path: &[&str],
@@ -41,12 +75,9 @@ impl Review {
     ) -> Option<String> {
         self.add_following_classes(path, values);
         let mut edited = with_entries(document, path, values)?;
-        let find_price = |plan: &Plan| match path {
-            ["prices", "models", key] => plan.prices.as_ref()?.models.get(*key).cloned(),
-            _ => None,
-        };
-        let after = Plan::parse(&edited).ok().as_ref().and_then(find_price);
-        let (Some(before), Some(after)) = (find_price(&self.plan), after) else { return Some(edited) };
+        let edited_plan = Plan::parse(&edited).ok();
+        let after = edited_plan.as_ref().and_then(|plan| find_price(plan, path));
+        let (Some(before), Some(after)) = (find_price(&self.plan, path), after) else { return Some(edited) };
 
         // Callers choose the options and the length of a prompt. So these prices must not stay at the old level.
         let mut tables = Vec::from_iter(
@@ -58,7 +89,7 @@ impl Review {
                 match entry.node.scalar() {
                     Some(written) => {
                         scaled.extend(
-                            self.scale(written, &entry.key, &before, &after)
+                            self.scale(written, &entry.key, before, after)
                                 .map(|money| (entry.key.clone(), money)),
                         );
                     }
@@ -87,9 +118,7 @@ impl Review {
     /// Extends an edit of the mapping at `path`, if that is a model's price. A class that only repeats an edited class gets the same
     /// new value. Otherwise a new price of output would not apply to reasoning, which is most of a model's output.
     fn add_following_classes(&self, path: &[&str], values: &mut BTreeMap<String, String>) {
-        let ["prices", "models", key] = path else { return };
-        let price = self.plan.prices.as_ref().and_then(|book| book.models.get(*key));
-        let Some((price, written)) = price.zip(self.find_node(path)) else { return };
+        let Some((price, written)) = find_price(&self.plan, path).zip(self.find_node(path)) else { return };
         let mut changed = values.clone();
         for (class, parent) in PARENTS {
             let follows =
@@ -109,11 +138,34 @@ impl Review {
     /// The keys of the mapping at `path` that an edit with these values leaves as they are.
     pub fn list_kept_keys(&self, path: &[&str], values: &BTreeMap<String, String>) -> Vec<&str> {
         let keys = self.find_node(path).into_iter().flat_map(Node::entries).map(|entry| entry.key.as_str());
-        keys.filter(|key| !values.contains_key(*key) && !TABLES.contains(key)).collect()
+        keys.filter(|key| !values.contains_key(*key) && !TABLES.contains(key) && !UNDATED.contains(key))
+            .collect()
     }
 
     fn find_node(&self, path: &[&str]) -> Option<&Node> {
         path.iter().try_fold(&self.root, |node, key| Some(&node.entry(key)?.node))
+    }
+
+    /// A warning for each price that differs from the plan `before`, and that a later price replaces as it did there.
+    pub(super) fn list_prices_that_end(&self, before: &Plan) -> Vec<PlanError> {
+        let check_model = |key: &String| {
+            let keys = ["prices", "models", key];
+            let (old, new) = find_price(before, &keys).zip(find_price(&self.plan, &keys))?;
+            let mut periods = [(old, new)]
+                .into_iter()
+                .chain(old.later.values().zip(new.later.values()))
+                .zip(new.later.keys());
+            let (_, end) = periods.find(|((old, new), _)| old.classes() != new.classes())?;
+            let problem = format!(
+                "the new price ends at {end}, where an entry under `from` begins; change or remove that entry too, unless it is right"
+            );
+            old.later.keys().eq(new.later.keys()).then(|| PlanError {
+                line: line(&self.root, &keys),
+                path: keys.join("."),
+                problem,
+            })
+        };
+        self.plan.prices.iter().flat_map(|book| book.models.keys()).filter_map(check_model).collect()
     }
 
     /// A warning for each price that differs from the plan `before`, while dated entries of its model keep their own price.

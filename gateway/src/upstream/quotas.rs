@@ -1,9 +1,10 @@
-//! Reports a provider quota that is meant for an upstream that this gateway's configuration does not have.
+//! Reports a provider quota or a price that is meant for an upstream that this gateway's configuration does not have.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::{LatestPolicy, Policy};
-use holdfast_proto::ledger::plan::pattern_matches;
+use holdfast_proto::ledger::plan::{Price, pattern_matches};
 use tokio::sync::watch;
 
 use super::Upstreams;
@@ -17,9 +18,22 @@ pub(crate) async fn report_unmatched_quotas(
     metrics: Arc<Metrics>,
 ) {
     let mut reported = Vec::new();
+    let mut reported_in_prices = BTreeSet::new();
     loop {
         let active = policy.borrow_and_update().clone();
         let current_upstreams = Arc::clone(&upstreams.borrow_and_update());
+        let prices =
+            active.iter().flat_map(|policy| &policy.plan().prices).flat_map(|book| book.models.values());
+        let prices = prices.flat_map(|price| std::iter::once(&**price).chain(price.later.values()));
+        for upstream in prices.flat_map(Price::list_upstreams) {
+            let is_known = current_upstreams.iter().any(|known| known.config.name == *upstream);
+            if !is_known && reported_in_prices.insert(upstream.clone()) {
+                tracing::warn!(
+                    upstream,
+                    "a price names an upstream that this gateway does not have; compare it with `name` in gateway.toml"
+                );
+            }
+        }
         let unmatched = active.map(|policy| list_unmatched(&policy, &current_upstreams)).unwrap_or_default();
         for new in unmatched.iter().filter(|quota| !reported.contains(*quota)) {
             let QuotaPattern { limit, pattern } = new;

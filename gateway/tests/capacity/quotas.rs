@@ -50,7 +50,7 @@ async fn long_prompts_get_no_more_than_the_burst_and_the_refill_at_azure() {
     let world = World::new(&plan("", &limit)).await;
     let gateway = world.gateway("a", name_upstream("azure")).await;
     let messages = json!([{"role": "user", "content": "word".repeat(100_000)}]);
-    let request = json!({"model": "gpt-4o", "max_tokens": 2_000, "messages": messages,
+    let request = json!({"model": "gpt-5.4", "max_tokens": 2_000, "messages": messages,
         "metadata": {"stand_in_delay_ms": 300, "stand_in_tokens": 20}});
     let began = Instant::now();
     let answers = join_all((0..6).map(|_| gateway.chat("acme", request.clone()))).await;

@@ -104,7 +104,11 @@ impl Company {
         .await
     }
 
+    /// The revision, once the gateway has stored its secret for ids.
     async fn revision(&self) -> u64 {
+        let secret = self.world.config("one", |_| {}).data_dir.join("ids.secret");
+        crate::cluster::eventually("the gateway has its secret", async || secret.exists().then_some(()))
+            .await;
         self.world.ledger.plans().await.unwrap().revision
     }
 }

@@ -20,6 +20,9 @@ pub const TOKEN_PARTS: [(&str, &str); 6] = [
     ("video_output", "output"),
 ];
 
+/// The option that names the upstream which has answered.
+pub const UPSTREAM: &str = "upstream";
+
 /// The quantity that every request has once, unless it says otherwise.
 const REQUESTS: &str = "requests";
 
@@ -139,6 +142,24 @@ impl Price {
         let mut conditions = self.factors.keys().chain(self.tables.keys());
         (TIER_OPTIONS.contains(&option) && self.service_tiers.contains_key(value))
             || conditions.any(|conditions| conditions.get(option).is_some_and(|known| known == value))
+    }
+
+    /// The upstreams that the price's conditions name. A name may come several times.
+    pub fn list_upstreams(&self) -> impl Iterator<Item = &String> {
+        self.factors.keys().chain(self.tables.keys()).filter_map(|conditions| conditions.get(UPSTREAM))
+    }
+
+    /// The highest bill at one of these upstreams. If the list is empty, any upstream may answer.
+    pub fn bill_at_dearest(&self, upstreams: &[String], used: &Metered) -> Bill {
+        if self.list_upstreams().next().is_none() {
+            return self.bill(used);
+        }
+        let bill_at = |upstream: &String| self.bill(&used.clone().with_option(UPSTREAM, upstream));
+        let highest = match upstreams {
+            [] => self.list_upstreams().map(bill_at).chain([self.bill(used)]).max_by_key(Bill::cost),
+            _ => upstreams.iter().map(bill_at).max_by_key(Bill::cost),
+        };
+        highest.unwrap_or_default()
     }
 
     /// Computes a request's bill. Of the tables that match its options, the one with the most conditions is used. If

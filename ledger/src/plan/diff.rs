@@ -352,6 +352,9 @@ fn write_price(price: &Price) -> String {
     for (conditions, table) in &price.tables {
         text.push_str(&format!(", when {} ({})", write_conditions(conditions), write_price(table)));
     }
+    for (from, later) in &price.later {
+        text.push_str(&format!(", from {from} ({})", write_price(later)));
+    }
     text
 }
 

@@ -28,11 +28,12 @@ mod price;
 mod rollout;
 mod route;
 mod tenant;
+mod utc_time;
 mod wording;
 
 pub(crate) use alerts::should_alert_on_forecast;
 pub use alerts::{Notify, at_this_pace_ms, runs_out_ms};
-pub use bill::{Bill, BillItem, Metered, TOKEN_PARTS};
+pub use bill::{Bill, BillItem, Metered, TOKEN_PARTS, UPSTREAM};
 pub use calendar::{Calendar, Period};
 pub use ceilings::Ceilings;
 pub use diff::Change;
@@ -51,6 +52,7 @@ pub use price::{CLASSES, Conditions, Price, PriceBook, Rate, TOKENS_PER_PRICE, T
 pub use rollout::{Rollout, RolloutBy};
 pub use route::{Emergency, Route};
 pub use tenant::{Override, Overrides, TenantRecord};
+pub use utc_time::UtcTime;
 pub use wording::Wording;
 
 /// A whole plan. Publishing a plan that equals the active one changes nothing.

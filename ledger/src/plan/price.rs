@@ -1,10 +1,10 @@
 //! The price book: what a model's tokens and other quantities cost. `bill.rs` has the arithmetic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Metered;
 use super::matching::{pattern_matches, pattern_of};
+use super::{Metered, UtcTime};
 use crate::exact::Exact;
 use crate::unit::saturate;
 
@@ -68,6 +68,9 @@ pub struct Price {
     pub factors: BTreeMap<Conditions, u32>,
     /// Prices of requests with certain options. They have no factors and no tables of their own.
     pub tables: BTreeMap<Conditions, Price>,
+    /// Whole prices that replace this one, by their beginning. They have no later prices of their own. Bills ignore them, so take the
+    /// price from [`PriceBook::at`].
+    pub later: BTreeMap<UtcTime, Price>,
 }
 
 /// How many tokens of each class an operation used, each token in one class.
@@ -146,6 +149,26 @@ pub struct PriceBook {
 }
 
 impl PriceBook {
+    /// The book that is in force at a time. Its prices keep only the later prices that have not begun.
+    #[must_use]
+    pub fn at(&self, unix_ms: u64) -> PriceBook {
+        let mut book = self.clone();
+        for price in book.models.values_mut() {
+            let has_begun = |(from, _): &(UtcTime, Price)| from.unix_ms() <= unix_ms;
+            let (mut begun, later): (BTreeMap<_, _>, _) =
+                price.later.clone().into_iter().partition(has_begun);
+            if let Some((_, current)) = begun.pop_last() {
+                *price = Arc::new(Price { later, ..current });
+            }
+        }
+        book
+    }
+
+    /// The times at which a price changes.
+    pub fn list_changes(&self) -> BTreeSet<UtcTime> {
+        self.models.values().flat_map(|price| price.later.keys().copied()).collect()
+    }
+
     /// The price of a model: that of its own name, else that of the longest pattern that fits, else the one for unknown models.
     /// `None`: it has no price and must be refused.
     pub fn price(&self, model: &str) -> Option<&Arc<Price>> {

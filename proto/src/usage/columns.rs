@@ -379,7 +379,9 @@ pub const COLUMNS: &[Column] = &[
     plain_column("cost", Money, |row| amount(row, v1::Unit::Micros)),
     groupable_column("currency", Text, |row| text(&row.currency)),
     plain_column("generation", Number, |row| number(row.generation)),
-    plain_column("price_generation", Number, |row| detail(row, |details| number(details.price_generation))),
+    groupable_column("price_generation", Number, |row| {
+        detail(row, |details| number(details.price_generation))
+    }),
     groupable_column("source", Text, source),
     groupable_column("lane", Text, |row| text(lane(row.shadow))),
     groupable_column("limit", Text, |row| text(&row.limit)),

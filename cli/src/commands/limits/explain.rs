@@ -104,7 +104,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let notes = Vec::from_iter(request.model.is_some().then(|| NO_ALIASES.to_owned()));
     let trial = Trial {
         client: &client,
-        policy: &read_policy(&client, &plan, &plan_text, &request).await?,
+        policy: &*read_policy(&client, &plan, &plan_text, &request).await?,
         knowledge: Knowledge::Plan { upstream: upstream.as_ref().map(UpstreamName::as_str) },
         labels: labels_by_source,
         prompt_tokens,
@@ -145,7 +145,12 @@ fn parse_model(text: &str) -> Outcome<ModelName> {
 }
 
 /// The policy for a request. The tenant's tier decides about its models, and a command may have set it.
-async fn read_policy(client: &Client, plan: &Plan, plan_text: &str, request: &Request) -> Outcome<Policy> {
+async fn read_policy(
+    client: &Client,
+    plan: &Plan,
+    plan_text: &str,
+    request: &Request,
+) -> Outcome<Arc<Policy>> {
     // Members of the first release do not tell their rules version.
     let rules_version = client.rules_in_force().await.unwrap_or(0);
     let mut policy = Policy::for_document(Arc::new(plan.clone()), plan_text, rules_version);
@@ -156,7 +161,7 @@ async fn read_policy(client: &Client, plan: &Plan, plan_text: &str, request: &Re
             policy.add_record(&entry);
         }
     }
-    Ok(policy)
+    Ok(Arc::new(policy).at(client.ledger_ms()))
 }
 
 /// Who makes the request. Adds the labels of its key to `labels`.

@@ -38,7 +38,7 @@ const AGAIN: &str =
 pub enum Command {
     /// Make a plan from the configuration of a LiteLLM proxy
     ///
-    /// Every request begins in the shadow lane, so nobody is refused. What does not fit into a plan is listed by line on standard
+    /// Every request begins in the shadow lane, so no limit refuses it. What does not fit into a plan is listed by line on standard
     /// error. LiteLLM has teams, keys and users in its database: save the responses of its API (/team/list,
     /// /key/list?return_full_object=true&size=100, /user/list?page_size=100, /organization/list, /customer/list?page_size=100, /tag/list,
     /// /budget/list, /v1/access_group) and name these files, too. The amounts of single keys, organizations and end users are no part of the plan: set
@@ -378,16 +378,16 @@ fn build_shell_script(amounts: &[String], spent: &[String], keys: &[String]) -> 
 
 /// What the gateway's configuration needs.
 fn describe_upstreams(args: &LiteLlm, upstreams: &Upstreams) -> String {
-    let Upstreams { document, aliases, without_address } = upstreams;
+    let Upstreams { document, aliases, incomplete, .. } = upstreams;
     match &args.gateway_out {
         None if *aliases == 0 => String::new(),
         None => format!(
             "{aliases} names of models are not the providers' names. A gateway in place of LiteLLM needs these upstreams with their \
              aliases, which --gateway-out writes to a file:\n{document}\n"
         ),
-        Some(out) if *without_address == 0 => format!("{}: {aliases} aliases\n", out.display()),
+        Some(out) if *incomplete == 0 => format!("{}: {aliases} aliases\n", out.display()),
         Some(out) => format!(
-            "{}: {aliases} aliases; {without_address} upstreams have no url that the gateway can use: see CHANGE THIS in the file\n",
+            "{}: {aliases} aliases; the gateway does not start until you have filled in each CHANGE THIS, in {incomplete} upstreams\n",
             out.display()
         ),
     }

@@ -37,7 +37,10 @@ fn prices() -> Value {
     large["regional_processing_uplift_multiplier_eu"] = 1.1.into();
     let mut odd = chat("openai");
     odd["cost_per_thought"] = 1.into();
-    json!({"gpt-9": large, "gpt-9-mini": chat("openai"), "claude-9": chat("anthropic"), "odd": odd})
+    let mut routed = chat("azure");
+    routed["max_output_tokens"] = 100.into();
+    let router = json!({"litellm_provider": "azure", "mode": "chat", "input_cost_per_token": 1.4e-7, "output_cost_per_token": 0});
+    json!({"azure/model-router": router, "azure/gpt-8": routed, "gpt-9": large, "gpt-9-mini": chat("openai"), "claude-9": chat("anthropic"), "odd": odd})
 }
 
 /// `lists`: the exports by their names.
@@ -92,12 +95,12 @@ fn names_of_ones_own_become_aliases() {
     };
     let expected = [
         "https://api.openai.com/v1 OUR_KEY [best gpt-9-mini smart tiny] best=gpt-9 smart=gpt-9 tiny=gpt-9-mini",
-        "https://west.internal AZURE_API_KEY [best smart] best=west smart=west",
+        "https://west.internal CHANGE THIS [best smart] best=west smart=west",
         "https://api.anthropic.com ANTHROPIC_API_KEY [anthropic/claude-9] anthropic/claude-9=claude-9",
-        "https://hosted-vllm.internal  [cloud] cloud=llama",
+        "CHANGE THIS  [cloud] cloud=llama",
     ];
     assert_eq!(config.upstreams.iter().map(short).collect::<Vec<_>>(), expected);
-    assert_eq!((imported.upstreams.aliases, imported.upstreams.without_address), (5, 1));
+    assert_eq!((imported.upstreams.aliases, imported.upstreams.incomplete), (5, 2));
     assert!(!document.contains("secret"), "{document}");
 
     let config = "model_list:\n- { model_name: 'all/*', litellm_params: { model: groq/* } }\n\
@@ -202,9 +205,8 @@ litellm_settings: { block_requests_for_models_without_pricing: true }
     assert_has(
         &notes,
         &[
-            "config.yaml:3: model part: is the same model as that of config.yaml:2, at another price",
+            "config.yaml:3: model part: has the same model and upstream as \"own\"",
             "config.yaml:7: model_list[5]: input_cost_per_second is not imported",
-            "config.yaml:9: model_list[7]: does not cost the same",
             "config.yaml:10: model_list[8]: cost_per_thought is not imported",
         ],
     );
@@ -326,4 +328,42 @@ fn weights_and_fallbacks_are_kept_and_what_is_dropped_is_named() {
         &["names \"gone\"", "context_window_fallbacks: is not imported", "routing_strategy: is not imported"],
     );
     assert!(!notes.contains(".weight") && !notes.contains(".order"), "{notes}");
+}
+
+#[test]
+fn deployments_of_one_model_pay_the_price_of_their_upstream() {
+    let at = |name: &str, host: &str, micros: u64| {
+        format!(
+            "- {{ model_name: {name}, litellm_params: {{ model: hosted_vllm/llama, api_base: 'http://{host}', \
+             input_cost_per_token: {micros}e-6 }} }}\n"
+        )
+    };
+    let config = format!("model_list:\n{}{}{}", at("chat", "a", 1), at("chat", "b", 3), at("own", "c", 0));
+    let book = run(&config, &json!({})).1.prices.unwrap();
+    let used = Metered::of(TokenClasses { input: 1, ..TokenClasses::default() });
+    let cost = |upstream| book.models["chat"].bill(&used.clone().with_option("upstream", upstream)).cost();
+    assert_eq!(["hosted-vllm", "hosted-vllm-2", "hosted-vllm-3", "renamed"].map(cost), [1, 3, 0, 3]);
+    assert_eq!(book.models["own"].bill(&used).cost(), 0);
+}
+
+#[test]
+fn a_price_that_is_not_certain_is_marked() {
+    let config = "model_list:
+- { model_name: auto, litellm_params: { model: openrouter/gpt-9 } }
+- { model_name: half, litellm_params: { model: gpt-9 } }
+- { model_name: half, litellm_params: { model: azure/west } }
+- { model_name: hidden-router, litellm_params: { model: azure/choice }, model_info: { base_model: azure/model-router } }
+- { model_name: smart, litellm_params: { model: azure/model-router } }
+";
+    let (imported, plan, notes) = run(config, &json!({}));
+    let book = plan.prices.unwrap();
+    for name in ["auto", "half", "hidden-router"] {
+        assert_eq!(book.price(name), None);
+        assert_has(&imported.document, &[&format!("# CHANGE THIS: {name}: ")]);
+    }
+    assert!(
+        notes.contains("config.yaml:4: model half: has no price") && !notes.contains("--prices"),
+        "{notes}"
+    );
+    assert_eq!((book.models["smart"].input, book.models["gpt-8"].input), (140_000, 1_000_000));
 }

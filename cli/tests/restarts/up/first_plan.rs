@@ -15,7 +15,7 @@ fn every_model_of_a_big_maker_works_and_a_guessed_price_says_so() {
         (CHAT, "gpt-4o-2024-08-06", "0.250100", false),
         (CHAT, "gpt-6.3-astra", "", false),
         ("/v1/messages", "claude-opus-5-5", "0.400200", false),
-        ("/v1/messages", "claude-opus-5-6", "0.400200", true),
+        ("/v1/messages", "claude-opus-5-99", "0.400200", true),
         // Retired models that cost more than the guess for their family.
         ("/v1/messages", "claude-opus-4-1", "1.500750", false),
         ("/v1/messages", "claude-opus-4-20250514", "1.500750", false),

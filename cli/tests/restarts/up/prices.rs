@@ -99,8 +99,12 @@ fn cost_of(input: u64, output: u64) -> u64 {
 
 /// Checks every reader of prices for every spelling. The models cost `factor` times their first price.
 fn assert_all_readers_agree(home: &Home, key: &str, factor: u64) {
+    assert_readers_agree(home, key, factor, &SPELLINGS);
+}
+
+fn assert_readers_agree(home: &Home, key: &str, factor: u64, spellings: &[(&str, &str, &str, bool)]) {
     let plan = home.plan_file();
-    for (provider, spelling, model, is_guess) in SPELLINGS {
+    for &(provider, spelling, model, is_guess) in spellings {
         let what = format!("{provider}: {spelling}, at {factor} times the first price");
         let (_, input, output) = PRICES.into_iter().find(|(listed, ..)| *listed == model).unwrap();
         let cost = cost_of(input * factor, output * factor);
@@ -334,4 +338,79 @@ fn a_model_that_was_free_is_not_free_for_long_prompts_or_tiers_afterwards() {
         let tokens = holdfast_ledger::plan::TokenClasses { input, ..Default::default() };
         assert_eq!(price.cost(tokens, tier), 2 * input);
     }
+}
+
+impl Home {
+    /// Gives `llama3.1` its usual price, and further keys. Returns the warnings.
+    fn add_own_model(&self, more: &str) -> String {
+        let file = self.plan_file();
+        let entry = format!("  models:\n    llama3.1: {{ input: 0.20 USD, output: 0.40 USD, {more} }}\n");
+        std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replacen("  models:\n", &entry, 1))
+            .unwrap();
+        self.ask(&["plan", "apply", &file]).document()["warnings"].to_string()
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_readers_agree_before_and_after_the_date_of_a_price() {
+    let home = Home::new();
+    let _up = home.start(home.up("sk"));
+    let (key, (model, input, output)) = (home.key(), PRICES[3]);
+    let later = |time: &str, factor: u64| {
+        format!(
+            "\"{time}\": {{ input: {} USD, output: {} USD }}",
+            dollars(factor * input),
+            dollars(factor * output)
+        )
+    };
+    home.add_own_model(&format!("from: {{ {}, {} }}", later("2020-01-01", 2), later("2099-01-01", 5)));
+    home.await_cost(&key, model, 2 * cost_of(input, output));
+    assert_readers_agree(&home, &key, 2, &SPELLINGS[12..13]);
+
+    // An edit changes the price that is in force.
+    let warnings = home.set_price(model, 3 * input, 3 * output)["warnings"].to_string();
+    assert!(warnings.contains("the new price ends at 2099-01-01T00:00:00Z"), "{warnings}");
+    home.await_cost(&key, model, 3 * cost_of(input, output));
+
+    // The next price begins without a new plan.
+    let soon = format!("{:.0}", jiff::Timestamp::now() + std::time::Duration::from_secs(3));
+    let file = home.plan_file();
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("2099-01-01", &soon)).unwrap();
+    home.ask(&["plan", "apply", &file]).document();
+    home.await_cost(&key, model, 5 * cost_of(input, output));
+    assert_readers_agree(&home, &key, 5, &SPELLINGS[12..13]);
+    let report = home.ask(&["usage", "report", "--by", "price_generation"]).document().to_string();
+    assert!(report.contains("price_generation"), "{report}");
+}
+
+#[test]
+fn the_dearest_upstream_is_held_and_the_one_that_answers_is_paid() {
+    let home = Home::new();
+    let dead = holdfast_ports::HeldPort::any().unwrap();
+    let file = home.folder.path().join("up.toml");
+    let upstream = |name: &str, url: &str, model: &str| {
+        format!("[[upstreams]]\nname = '{name}'\nurl = '{url}'\nmodels = ['{model}']\n")
+    };
+    let upstreams = [
+        upstream("first", &format!("http://{}", dead.address()), "llama3.1"),
+        upstream("azure", &home.provider.url, "llama3.1"),
+        upstream("unused", &home.provider.url, "other"),
+    ];
+    std::fs::write(&file, upstreams.concat()).unwrap();
+    let mut command = home.up("sk");
+    command.arg("--config").arg(file);
+    let _up = home.start(command);
+    let (key, (model, input, output)) = (home.key(), PRICES[3]);
+    let when = "upstream=first: 200%, upstream=azure: 110%, upstream=unused: 900%, upstream=azur: 1%, service_teir=priority: 1%";
+    let warnings = home.add_own_model(&format!("when: {{ {when} }}"));
+    assert_eq!(warnings.matches("never applies").count(), 1, "{warnings}");
+    assert!(warnings.contains("did you mean"), "{warnings}");
+
+    home.await_cost(&key, model, cost_of(input, output) * 11 / 10);
+    let reply = home.chat(&key, model);
+    let held = &home.ask(&["get", reply.header("x-holdfast-reservation")]).document()["reserved"];
+    let held_prompt = held["tokens"].as_u64().unwrap() - OUTPUT_TOKENS;
+    assert_eq!(held["micros"], (2 * (input * held_prompt + output * OUTPUT_TOKENS)).div_ceil(1_000_000));
+    assert_eq!(home.log().matches("a price names an upstream").count(), 1, "{}", home.log());
 }

@@ -238,7 +238,8 @@ impl Call {
             .admission
             .policy()
             .unwrap_or_else(|| Arc::new(Policy::for_plan(Arc::clone(parsed.plan()), 0)));
-        Ok(Some(self.keep_policy(Arc::new(earlier.with_parsed_plan(generation, &parsed)))))
+        let policy = Arc::new(earlier.with_parsed_plan(generation, &parsed));
+        Ok(Some(self.keep_policy(policy.at(self.api.admission.ledger_ms()))))
     }
 
     /// Keeps a policy for [`Call::policy_for`], and returns its generation and its plan.

@@ -100,6 +100,7 @@ fn list_further_prices(price: &Price) -> Vec<&'static str> {
         ("service tiers and other options", has_options),
         ("tools and other fees", has_fees),
         ("audio", has_audio),
+        ("later dates", !price.later.is_empty()),
         ("reasoning", price.reasoning != price.output),
         ("the cache for an hour", price.cache_write_hour != price.cache_write),
     ];
@@ -155,7 +156,7 @@ pub(super) async fn list(call: &Call) -> Answer<Models> {
     let named = call.query.iter().map(|(_, model)| name::<ModelName>("named", model));
     let named = named.collect::<Result<Vec<_>, _>>()?;
     let models = if named.is_empty() {
-        let entries = plan.prices.iter().flat_map(|book| &book.models);
+        let entries = policy.prices().into_iter().flat_map(|book| &book.models);
         entries.map(|(key, price)| describe_entry(&policy, key, price)).collect()
     } else {
         named.iter().map(|model| describe_name(&policy, model.as_str())).collect()

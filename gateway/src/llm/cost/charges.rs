@@ -12,10 +12,10 @@ use serde_json::value::RawValue;
 
 use super::extras::container_gigabytes;
 use super::refusals::{Cause, Refusals};
-use super::{CODE_RUNS, COMPLETION_WINDOW, FILE_SEARCHES, IMAGES, WEB_SEARCHES};
+use super::{CODE_RUNS, FILE_SEARCHES, IMAGES, WEB_SEARCHES};
 use crate::llm::answer::AnswerMetadata;
 use crate::llm::ended_response::{StoredMetered, StoredTokens};
-use crate::llm::json::{elements, find_members, parse_abridged, scalar};
+use crate::llm::json::{elements, parse_abridged};
 use crate::llm::stream::read_as;
 use crate::llm::usage::{self, COMPLETION_DETAILS, PROMPT_DETAILS, is_token_field, number};
 
@@ -239,11 +239,6 @@ impl Charges {
     pub(in crate::llm) fn note_answer(&mut self, metadata: &AnswerMetadata<'_>) {
         let tier = metadata.service_tier.and_then(|tier| serde_json::from_str::<&str>(tier.get()).ok());
         self.choose("service_tier", tier);
-        if let Some(options) = metadata.background_options {
-            let window =
-                find_members(options.get(), COMPLETION_WINDOW).last().map(scalar).unwrap_or_default();
-            self.choose(COMPLETION_WINDOW, window.as_str());
-        }
         self.note_stop(metadata.stop_details);
         let content = metadata.content.map_or("", RawValue::get);
         // Most messages have no block that matters, and need not be parsed.

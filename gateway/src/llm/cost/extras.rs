@@ -9,10 +9,11 @@ use serde_json::Value;
 use super::charges::truncate_name;
 use super::{
     CODE_RUNS, COMPLETION_WINDOW, CONTAINER, CONTAINER_MEMORY, FILE_SEARCHES, FREE, IMAGE_MODEL,
-    IMAGE_MODEL_DEFAULT, IMAGES, REUSED, WEB_SEARCHES,
+    IMAGE_MODEL_DEFAULT, IMAGES, REUSED, SEARCH_TOOL, WEB_SEARCHES,
 };
 use crate::llm::body::{Body, to_whole_number};
 use crate::llm::json::{elements, find_members, members, scalar};
+use crate::llm::{BACKGROUND_FORM, Form};
 
 /// The provider's own tools that have a fee, by the beginning of their type.
 const TOOLS: [(&str, &str); 5] = [
@@ -137,7 +138,7 @@ impl RequestExtras {
     }
 
     /// `reused_gigabytes`: the memory of the largest container that the request names by id, if it is known.
-    pub(crate) fn from_body(body: &Body, reused_gigabytes: Option<u64>) -> RequestExtras {
+    pub(crate) fn from_body(form: Form, body: &Body, reused_gigabytes: Option<u64>) -> RequestExtras {
         let raw = |field| body.raw(field).unwrap_or("null");
         let value = |field| scalar(raw(field));
         let mut extras = RequestExtras::default();
@@ -154,7 +155,8 @@ impl RequestExtras {
         );
         // It can only lower the price. So it needs no rule to be admitted, and does not change the hold.
         let window = find_members(raw("background_options"), COMPLETION_WINDOW).last().map(scalar);
-        if let Some(window) = window.as_ref().and_then(Value::as_str) {
+        let is_background = form == BACKGROUND_FORM && value("background") == true;
+        if let Some(window) = window.as_ref().and_then(Value::as_str).filter(|_| is_background) {
             extras.assumed.options.insert(COMPLETION_WINDOW.to_owned(), truncate_name(window));
         }
         let fast = entries(body, "fallbacks").find(|fallback| fallback.speed == "fast");
@@ -201,6 +203,9 @@ impl RequestExtras {
             };
             self.most.quantities.insert(quantity.to_owned(), to_whole_number(&tool.max_uses).unwrap_or(1));
             self.choose("search_context_size", &tool.search_context_size);
+            if kind.starts_with("web_search_preview") {
+                self.choose(SEARCH_TOOL, &"preview".into());
+            }
             self.choose("quality", &tool.quality);
             self.choose("size", &tool.size);
             self.choose(IMAGE_MODEL, &tool.model);

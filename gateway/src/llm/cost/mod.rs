@@ -6,12 +6,15 @@ mod extras;
 mod pricing;
 mod refusals;
 #[cfg(test)]
+mod stream_tests;
+#[cfg(test)]
 mod tests;
 
 pub(crate) use charges::Charges;
 pub(super) use charges::Iterations;
 pub(super) use extras::default_picture_model;
 pub(crate) use extras::{RequestExtras, list_container_ids, parse_gigabytes};
+use holdfast_proto::ledger::plan::UPSTREAM;
 pub use pricing::bill_of_answer;
 pub(crate) use pricing::{ModelResolver, Pricing, is_priced_option};
 
@@ -22,6 +25,26 @@ const IMAGES: &str = "images";
 
 /// The option that says how long a background response may take.
 const COMPLETION_WINDOW: &str = "completion_window";
+
+/// The option that is `preview` for OpenAI's earlier search tool, which has a higher fee with some models.
+const SEARCH_TOOL: &str = "search_tool";
+
+/// All options that a request can have.
+pub(crate) const KNOWN_OPTIONS: [&str; 13] = [
+    UPSTREAM,
+    "service_tier",
+    "speed",
+    "inference_geo",
+    "quality",
+    "size",
+    "search_context_size",
+    "reasoning_mode",
+    SEARCH_TOOL,
+    COMPLETION_WINDOW,
+    CONTAINER_MEMORY,
+    CONTAINER,
+    IMAGE_MODEL,
+];
 
 /// Not a price's option: the memory that the request names for a container, such as `4g`.
 const CONTAINER_MEMORY: &str = "memory_limit";

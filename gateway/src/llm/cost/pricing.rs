@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::{
-    AnsweredModel, ModelSettings, NameForms, PriceList, ResolvedModel, is_free, make_bill, resolve,
-    strip_date, sum_token_prices,
+    AnsweredModel, ModelSettings, NameForms, PriceList, ResolvedModel, is_free, is_router_name, make_bill,
+    resolve, strip_date, sum_token_prices,
 };
 use holdfast_proto::ledger::plan::{
     Bill, BillItem, CLASSES, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses,
@@ -71,8 +71,8 @@ impl BilledPrice<'_> {
     }
 
     /// The bill of a usage, with a mark if the price is a guess.
-    fn bill(&self, used: &Metered) -> Bill {
-        make_bill(&self.price, self.is_guess, used)
+    fn bill(&self, upstreams: &[String], used: &Metered) -> Bill {
+        make_bill(&self.price, self.is_guess, upstreams, used)
     }
 }
 
@@ -89,6 +89,8 @@ pub(crate) struct Pricing<'a> {
     pub(crate) others: &'a [(String, Arc<Price>)],
     /// See [`RequestExtras::assumed`].
     pub(crate) assumed: &'a Metered,
+    /// The upstreams that may answer. For a bill, the one that has.
+    pub(crate) upstreams: &'a [String],
 }
 
 /// Whether a price says what this value of an option costs, or need not say it.
@@ -100,7 +102,7 @@ pub(crate) fn is_priced_option(price: &Price, option: &str, value: &str) -> bool
 pub fn bill_of_answer(
     book: &PriceList<'_>,
     form: Form,
-    model: &str,
+    (model, upstream): (&str, &str),
     request: &Body,
     answer: &[u8],
 ) -> Option<Bill> {
@@ -108,25 +110,33 @@ pub fn bill_of_answer(
     let price_of = |model: &str| book.resolve(model).price.clone();
     let priced = |model: String| price_of(&model).map(|price| (model, price));
     let others: Vec<_> = request.other_models().into_iter().filter_map(priced).collect();
-    let assumed = RequestExtras::from_body(request, None).assumed;
+    let assumed = RequestExtras::from_body(form, request, None).assumed;
     let price = price_of(model)?;
     let is_final = book.resolve(model).is_final && others.len() == request.other_models().len();
-    let pricing = Pricing { plan: book, model, price: &price, is_final, others: &others, assumed: &assumed };
+    let upstreams = &[upstream.to_owned()];
+    let pricing =
+        Pricing { plan: book, model, price: &price, is_final, others: &others, assumed: &assumed, upstreams };
     Some(pricing.bill(answer.usage?.classes, &names, false))
 }
 
 impl<'a> Pricing<'a> {
-    /// The money to reserve: the cost at the most expensive model that may answer, with or without the requested
+    /// The money to reserve: the cost at the most expensive model and upstream that may answer, with or without the requested
     /// options.
     pub(crate) fn max_cost(&self, used: &Metered) -> u64 {
         let plain = Metered { options: Default::default(), ..used.clone() };
         let variants = || std::iter::once(used).chain((!used.options.is_empty()).then_some(&plain));
-        let costs = self.list_models().flat_map(|(_, price)| variants().map(|used| price.bill(used).cost()));
+        let costs =
+            self.list_models().flat_map(|(_, price)| variants().map(|used| self.cost_at(price, used)));
         // The answer may have any number of pictures. The hold pays for one.
         let pictures = || self.bill_pictures(&Charges::default(), &mut used.clone());
         let has_tool = used.quantities.contains_key(IMAGES) && !self.price.names(IMAGES);
         let pictures = has_tool.then(pictures).flatten().map_or(0, |(_, bill)| bill.cost());
         costs.max().unwrap_or(0).saturating_add(pictures)
+    }
+
+    /// What a usage costs at the most expensive upstream.
+    fn cost_at(&self, price: &Price, used: &Metered) -> u64 {
+        price.bill_at_dearest(self.upstreams, used).cost()
     }
 
     /// Whether a quantity has a price. That of pictures may be the one of the tool's model.
@@ -160,7 +170,11 @@ impl<'a> Pricing<'a> {
         // expensive model of the request counts.
         let answering =
             self.price_of_answering(&names.model, &used).filter(|_| !is_cut || self.others.is_empty());
-        let is_unknown = answering.is_none() && !is_cut && !self.others.is_empty();
+        let own_model = self.plan.resolve(self.model);
+        let is_unknown = match own_model.router_fee {
+            Some(_) => answering.is_none() || names.model.is_empty() || is_router_name(&names.model),
+            None => answering.is_none() && !is_cut && !self.others.is_empty(),
+        };
         let main_price = answering.unwrap_or_else(|| self.find_most_expensive(&used));
         let priced_numbers = charges.numbers.iter().filter(|(path, _)| main_price.price.names(path));
         used.quantities.extend(priced_numbers.map(|(path, number)| (path.clone(), *number)));
@@ -200,6 +214,7 @@ impl<'a> Pricing<'a> {
         if let Some((model, pictures)) = pictures {
             bill.add(pictures, model);
         }
+        own_model.add_router_fee(&mut bill, tokens);
 
         // Mark the options that have no price.
         for (option, value) in self.options_with(&used.options) {
@@ -240,7 +255,7 @@ impl<'a> Pricing<'a> {
 
     /// The bill of a usage at the price of the request's own model.
     pub(crate) fn bill_own(&self, used: &Metered) -> Bill {
-        self.price_as_held((self.model, self.price)).bill(used)
+        self.price_as_held((self.model, self.price)).bill(self.upstreams, used)
     }
 
     /// The bill of a second model that an answer names. If the plan does not know it, it is the one that the request names.
@@ -248,20 +263,20 @@ impl<'a> Pricing<'a> {
         let named = || self.list_models().nth(1).map(|named| self.price_as_held(named));
         let of_others = || BilledPrice::from_plan(&self.plan.resolve(model));
         let known = Some(model).filter(|model| !model.is_empty()).and_then(|model| self.price_of(model));
-        Some(known.or_else(named).or_else(of_others)?.bill(used))
+        Some(known.or_else(named).or_else(of_others)?.bill(self.upstreams, used))
     }
 
     /// A provider may ignore an option. So one that only the request names counts if it raises the cost, and never lowers it.
     fn bill_at(&self, price: &BilledPrice<'_>, used: &Metered) -> Bill {
         let mut used = used.clone();
         used.options.entry("search_context_size".to_owned()).or_insert_with(|| "medium".to_owned());
-        let mut bill = price.bill(&used);
+        let mut bill = price.bill(self.upstreams, &used);
         for (option, value) in &self.assumed.options {
-            // No answer names the size of a search, and every provider that has it follows the request.
-            let is_followed = option == "search_context_size";
+            // No answer names these options, and every provider that has them follows the request.
+            let is_followed = option == "search_context_size" || option == COMPLETION_WINDOW;
             if is_followed || !used.options.contains_key(option) {
                 let usage_with_option = used.clone().with_option(option, value);
-                let bill_with_option = price.bill(&usage_with_option);
+                let bill_with_option = price.bill(self.upstreams, &usage_with_option);
                 if is_followed || bill_with_option.cost() > bill.cost() {
                     used = usage_with_option;
                     bill = bill_with_option;
@@ -319,7 +334,7 @@ impl<'a> Pricing<'a> {
     fn find_most_expensive(&self, used: &Metered) -> BilledPrice<'a> {
         let most_expensive = match self.others {
             [] => None,
-            _ => self.list_models().max_by_key(|(_, price)| price.bill(used).cost()),
+            _ => self.list_models().max_by_key(|(_, price)| self.cost_at(price, used)),
         };
         self.price_as_held(most_expensive.unwrap_or((self.model, self.price)))
     }
@@ -349,7 +364,8 @@ impl<'a> Pricing<'a> {
         // A further model may have answered, so the price is not final. But if the answer names none of them, listing
         // them must not make the request cheaper.
         let price = self.price_of(answered)?;
-        let is_undercut = self.is_replaced_by(answered) && price.bill(used).cost() < own.bill(used).cost();
+        let is_undercut = self.is_replaced_by(answered)
+            && self.cost_at(&price.price, used) < self.cost_at(&own.price, used);
         Some(if is_undercut { own } else { price })
     }
 

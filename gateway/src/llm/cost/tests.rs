@@ -29,7 +29,9 @@ prices:
         completion_window=8h: 60%
         inference_geo=us: 110%
         service_tier=priority: { input: 2 USD }
+        search_tool=preview: { each: { web_search_requests: 0.025 USD } }
         search_context_size=low: { each: { web_search_requests: 0.005 USD } }
+    model-router: { input: 0.14 USD, output: 0 }
     "small*": { input: 50 USD, output: 50 USD }
     "big:free": { input: 0, output: 0 }
     big: { input: 5 USD, output: 25 USD }
@@ -39,7 +41,7 @@ prices:
     gpt-image-1: { input: 5 USD, output: 10 USD, per_million: { image_output: 40 USD }, each: { images: 0.04 USD } }
 "#;
 
-fn book() -> PriceBook {
+pub(super) fn book() -> PriceBook {
     Plan::parse(PLAN).unwrap().prices.unwrap()
 }
 
@@ -52,7 +54,7 @@ fn bill(request: Value, answer: Value) -> Bill {
     bill_of_answer(
         &PriceList::from_book(&book()),
         Form::Responses,
-        model,
+        (model, ""),
         &body(&request),
         answer.to_string().as_bytes(),
     )
@@ -195,7 +197,10 @@ fn fees_are_found_wherever_providers_count_them() {
 fn a_container_counts_once_for_each_gigabyte() {
     let tool = |memory: &str| json!({"type": "code_interpreter", "container": {"type": "auto", "memory_limit": memory}});
     let request = json!({"tools": [tool("4g"), tool("16g"), tool("1g")]});
-    assert_eq!(RequestExtras::from_body(&body(&request), None).most.quantities[CODE_RUNS], 16);
+    assert_eq!(
+        RequestExtras::from_body(Form::Responses, &body(&request), None).most.quantities[CODE_RUNS],
+        16
+    );
     let answer = |item: Value| json!({"output": [item], "usage": usage(json!({}))});
     assert_eq!(bill(request, answer(json!({"type": "code_interpreter_call"}))).cost(), 1_500 + 480_000);
 
@@ -237,7 +242,7 @@ fn anthropics_container_counts_once_and_is_free_beside_its_newer_web_tools() {
         let bill = bill_of_answer(
             &PriceList::from_book(&book()),
             Form::Messages,
-            "small",
+            ("small", ""),
             &request,
             answer.to_string().as_bytes(),
         );
@@ -246,19 +251,21 @@ fn anthropics_container_counts_once_and_is_free_beside_its_newer_web_tools() {
 }
 
 #[test]
-fn a_completion_window_lowers_the_price_if_the_response_confirms_it() {
-    let options = |window: &str| json!({"background_options": {"completion_window": window}});
-    for (requested, answered, wanted, wanted_marks) in [
-        ("8h", "8h", 900, vec![]),
-        ("8h", "soonest", 1_500, vec![]),
-        ("24h", "24h", 1_500, vec!["completion_window=24h"]),
+fn a_completion_window_lowers_the_price_of_a_background_response() {
+    let options =
+        |window: &str| json!({"background": true, "background_options": {"completion_window": window}});
+    let in_foreground = json!({"background_options": {"completion_window": "8h"}});
+    for (request, wanted, wanted_marks) in [
+        (options("8h"), 900, vec![]),
+        (options("soonest"), 1_500, vec![]),
+        (options("24h"), 1_500, vec!["completion_window=24h"]),
+        (in_foreground, 1_500, vec![]),
     ] {
-        let mut answer = options(answered);
-        answer["usage"] = usage(json!({}));
-        let bill = bill(options(requested), answer);
-        assert_eq!((bill.cost(), marks(&bill)), (wanted, wanted_marks), "{requested} {answered}");
+        let bill = bill(request.clone(), json!({"usage": usage(json!({}))}));
+        assert_eq!((bill.cost(), marks(&bill)), (wanted, wanted_marks), "{request}");
     }
-    assert!(RequestExtras::from_body(&body(&options("24h")), None).most.options.is_empty());
+    assert!(RequestExtras::from_body(Form::Chat, &body(&options("8h")), None).assumed.options.is_empty());
+    assert!(RequestExtras::from_body(Form::Responses, &body(&options("24h")), None).most.options.is_empty());
 }
 
 /// The cost of a message, which must be the same whole and as a stream.
@@ -268,7 +275,7 @@ fn cost_of_message(content: Value, stop_details: Value, usage: Value) -> u64 {
     let cost = bill_of_answer(
         &PriceList::from_book(&book),
         Form::Messages,
-        "small",
+        ("small", ""),
         &body(&json!({})),
         whole.as_bytes(),
     )
@@ -286,8 +293,15 @@ fn cost_of_message(content: Value, stop_details: Value, usage: Value) -> u64 {
     }
     let price = &book.models["small"];
     let assumed = Default::default();
-    let pricing =
-        Pricing { plan: &book, model: "small", price, is_final: false, others: &[], assumed: &assumed };
+    let pricing = Pricing {
+        plan: &book,
+        model: "small",
+        price,
+        is_final: false,
+        others: &[],
+        assumed: &assumed,
+        upstreams: &[],
+    };
     assert_eq!(pricing.bill(seen.usage.unwrap().classes, &seen.names, false).cost(), cost, "{whole}");
     cost
 }
@@ -329,7 +343,7 @@ fn the_picture_tool_has_the_price_of_its_model() {
     let bill = bill_of_answer(
         &PriceList::from_book(&without),
         Form::Responses,
-        "small",
+        ("small", ""),
         &body(&json!({})),
         answer.to_string().as_bytes(),
     );
@@ -364,6 +378,7 @@ fn a_stream_that_breaks_off_pays_its_searches_and_its_dearest_model() {
     let (book, assumed) = (book(), Default::default());
     let others = [("big".to_owned(), book.models["big"].clone())];
     let mut pricing = Pricing {
+        upstreams: &[],
         plan: &book,
         model: "small",
         price: &book.models["small"],
@@ -429,12 +444,33 @@ fn random_usages_cost_at_least_their_tokens() {
             let bill = bill_of_answer(
                 &PriceList::from_book(&book),
                 Form::Messages,
-                "small",
+                ("small", ""),
                 &request,
                 answer.as_bytes(),
             )
             .unwrap();
             assert!(bill.cost() >= 1_100, "{answer}");
         }
+    }
+}
+
+#[test]
+fn a_router_pays_its_fee_and_the_model_that_has_answered() {
+    for (answered, wanted, wanted_marks) in [
+        ("big-2026-01-31", 7_640, vec![]),
+        ("another", 110_140, vec!["price=guessed", "model=another"]),
+        ("model-router", 110_140, vec!["price=guessed", "model=model-router"]),
+    ] {
+        let bill =
+            bill(json!({"model": "model-router"}), json!({"model": answered, "usage": usage(json!({}))}));
+        assert_eq!((bill.cost(), marks(&bill)), (wanted, wanted_marks), "{answered}");
+    }
+}
+
+#[test]
+fn only_the_earlier_search_tool_pays_its_higher_fee() {
+    for (tool, wanted) in [("web_search", 11_500), ("web_search_preview_2025_03_11", 26_500)] {
+        let answer = json!({"output": [{"type": "web_search_call"}], "usage": usage(json!({}))});
+        assert_eq!(bill(json!({"tools": [{"type": tool}]}), answer).cost(), wanted, "{tool}");
     }
 }

@@ -202,6 +202,7 @@ impl RoutedRequest {
         }
         let mut others = BTreeSet::new();
         for candidate in self.candidates.in_group(&first.group) {
+            parsed.prices.upstreams.push(candidate.upstream.config.name.clone());
             others.extend(Some(candidate.model()).filter(|model| *model != first.model()));
             others.extend(self.models.further.iter().map(|name| candidate.upstream.config.model_for(name)));
         }

@@ -117,6 +117,7 @@ impl Round {
         if let Some(attempt) = self.unanswered.take() {
             let UnansweredAttempt { upstream, model, price, ending } = *attempt;
             self.tally.trail.free_attempts -= 1;
+            self.tally.prices.upstreams = vec![upstream.clone()];
             self.tally.trail.upstream = upstream;
             self.tally.model = model;
             self.tally.price = price;

@@ -25,6 +25,7 @@ pub(super) fn fit_to_candidate(routed: &RoutedRequest, round: &mut Round, candid
 
 /// Takes the models that this candidate has for the request, with their prices.
 fn take_prices(routed: &RoutedRequest, round: &mut Round, candidate: &Candidate) {
+    round.tally.prices.upstreams = vec![candidate.upstream.config.name.clone()];
     // A batch has the models of its lines.
     if round.group.name.is_none() {
         return;
@@ -82,7 +83,12 @@ pub(super) async fn lower_hold_to_body(
     }
     let find_prices = |candidate: &Candidate| {
         let price = policy.price(candidate.model()).or_else(|| round.tally.price.clone());
-        let prices = Prices { others: list_further_prices(routed, candidate), ..round.tally.prices.clone() };
+        let upstreams = vec![candidate.upstream.config.name.clone()];
+        let prices = Prices {
+            others: list_further_prices(routed, candidate),
+            upstreams,
+            ..round.tally.prices.clone()
+        };
         (price, prices)
     };
     let below_hold_at = |candidate: &Candidate| {

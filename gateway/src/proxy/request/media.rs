@@ -115,11 +115,11 @@ pub(crate) fn fit_to_price(
 /// The money that is held for a medium.
 pub(crate) fn max_cost(media: &Media, price: &Price, prices: &Prices) -> u64 {
     let others = || prices.others.iter().map(|(_, price)| &**price);
-    let media_cost =
-        others().chain([price]).map(|price| price.bill(&media.usage_to_hold(Some(price))).cost()).max();
+    let cost = |price: &Price, used: Metered| price.bill_at_dearest(&prices.upstreams, &used).cost();
+    let media_cost = others().chain([price]).map(|price| cost(price, media.usage_to_hold(Some(price)))).max();
     if !media.has_author {
         return media_cost.unwrap_or(0);
     }
-    let author_cost = others().map(|price| price.cost(AUTHOR.classes(AUTHOR.completion), None)).max();
+    let author_cost = others().map(|price| cost(price, Metered::of(AUTHOR.classes(AUTHOR.completion)))).max();
     media_cost.unwrap_or(0).saturating_add(author_cost.unwrap_or(0))
 }

@@ -130,7 +130,7 @@ impl ParsedRequest {
         let estimate = estimate(form, &body, completion_default)?;
         // The provider would not accept a smaller limit, so the ledger must not grant less.
         let least = least.filter(|_| estimate.choices > 0).map(|least| least.max(form.bound_min()));
-        let RequestExtras { most: requested, assumed } = RequestExtras::from_body(&body, None);
+        let RequestExtras { most: requested, assumed } = RequestExtras::from_body(form, &body, None);
         Ok(ParsedRequest {
             form,
             requested,
@@ -180,7 +180,8 @@ impl ParsedRequest {
         if let Some(body) = &self.body
             && self.media.is_none()
         {
-            let RequestExtras { most, assumed } = RequestExtras::from_body(body, self.container_gigabytes);
+            let RequestExtras { most, assumed } =
+                RequestExtras::from_body(self.form, body, self.container_gigabytes);
             self.requested = most;
             self.prices.assumed = assumed;
         }
@@ -198,7 +199,7 @@ impl ParsedRequest {
         let Ok(changed) = estimate(self.form, body, completion_default) else { return };
         self.estimate = changed;
         self.is_bounded_after_change = matches!(bound_of(self.form, body), Ok(Some(_)));
-        self.requested = RequestExtras::from_body(body, self.container_gigabytes).most;
+        self.requested = RequestExtras::from_body(self.form, body, self.container_gigabytes).most;
     }
 
     /// Limits each completion to `maximum`. If the gateway has given the body another limit already, the lower one stays.

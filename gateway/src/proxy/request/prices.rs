@@ -28,6 +28,8 @@ pub(crate) struct Prices {
     pub(crate) others: Vec<(String, Arc<Price>)>,
     /// The options and fees that count if the answer does not say otherwise.
     pub(crate) assumed: Metered,
+    /// The upstreams that may answer. Once the request is sent, the one that has got it.
+    pub(crate) upstreams: Vec<String>,
 }
 
 impl ModelResolver for Prices {
@@ -45,6 +47,7 @@ impl Prices {
             is_final: self.is_final,
             others: &self.others,
             assumed: &self.assumed,
+            upstreams: &self.upstreams,
         }
     }
 

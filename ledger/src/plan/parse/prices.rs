@@ -1,4 +1,5 @@
 //! The `prices` of a plan. `above` has the prices for long prompts, and `when` those for requests with certain options.
+//! `from` has later prices.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,20 +9,22 @@ use super::reader::{Fields, PlanNode, Problems, shorten};
 use super::scalars::{parse_digits, read_amount, read_bool, read_integer, read_percent_up_to, read_word};
 use crate::exact::Exact;
 use crate::limits::{
-    FACTOR_PERCENT_MAX, PRICE_CONDITIONS_MAX, PRICE_QUANTITIES_MAX, PRICES_PER_PLAN_MAX,
+    FACTOR_PERCENT_MAX, PRICE_CONDITIONS_MAX, PRICE_DATES_MAX, PRICE_QUANTITIES_MAX, PRICES_PER_PLAN_MAX,
     SERVICE_TIER_BYTES_MAX, SURCHARGE_PERCENT_MAX,
 };
 use crate::plan::price::{INPUT_MAX, scale_price};
 use crate::plan::{
     self, Conditions, PlanExtension, Price, PriceBook, PriceExtension, Rate, TOKENS_PER_PRICE, UnknownPrice,
+    UtcTime,
 };
 use crate::rules::{
-    FINAL_PRICES, MAKERS_GUESSES, PRICE_CLASSES, PRICE_INPUT_MAX, PRICE_OUTPUT_MAX, PRICE_QUANTITIES,
+    DATED_PRICES, FINAL_PRICES, MAKERS_GUESSES, PRICE_CLASSES, PRICE_INPUT_MAX, PRICE_OUTPUT_MAX,
+    PRICE_QUANTITIES,
 };
 use crate::unit::Unit;
 
 /// The keys of a price: the classes of tokens, then the others.
-const KEYS: [&str; 17] = [
+const KEYS: [&str; 18] = [
     "input",
     "output",
     "cached",
@@ -39,15 +42,17 @@ const KEYS: [&str; 17] = [
     "input_max",
     "output_max",
     "final",
+    "from",
 ];
 
 /// The number of classes in [`KEYS`], and of those that the first rules version has.
 const CLASSES: usize = 8;
 const FIRST_CLASSES: usize = 4;
 
-/// How many of [`KEYS`] a price in `above` may have, one in `when`, and that of unknown models.
+/// How many of [`KEYS`] a price in `above` may have, one in `when`, one in `from`, and that of unknown models.
 const KEYS_ABOVE: usize = 10;
 const KEYS_WHEN: usize = 11;
+const KEYS_LATER: usize = 14;
 const KEYS_UNKNOWN: usize = 15;
 
 /// Reads `{models: {pattern: price}, unknown: refuse or a price}`.
@@ -131,16 +136,85 @@ fn read_price(fields: &Fields<'_>, problems: &mut Problems, currency: Option<&st
         }
     }
     let mut price = read_table(fields, problems, currency, &Price::default());
-    price.service_tiers = read_service_tiers(fields, problems);
-    if let Some(node) = fields.get_since(problems, "when", PRICE_QUANTITIES) {
-        read_when(node, problems, currency, &mut price);
-    }
+    read_options(fields, problems, currency, &mut price);
     let input_max = fields.get_since(problems, "input_max", PRICE_INPUT_MAX);
     // This is no price. It is stored among the quantities because `Price` cannot get a new field.
     if let Some(tokens) = input_max.and_then(|node| read_integer(node, problems, 1, u32::MAX.into())) {
         price.quantities.insert(INPUT_MAX.to_owned(), Rate { per_million: tokens, is_fixed: false });
     }
+    if let Some(node) = fields.get_since(problems, "from", DATED_PRICES) {
+        price.later = read_from(node, problems, currency, &price);
+    }
     price
+}
+
+/// Reads `discount`, `surcharge` and `when`.
+fn read_options(fields: &Fields<'_>, problems: &mut Problems, currency: Option<&str>, price: &mut Price) {
+    price.service_tiers = read_service_tiers(fields, problems);
+    if let Some(node) = fields.get_since(problems, "when", PRICE_QUANTITIES) {
+        read_when(node, problems, currency, price);
+    }
+}
+
+/// Reads `{2027-03-01: {input: …}}`: the prices that follow `first`.
+fn read_from(
+    whole: &PlanNode<'_>,
+    problems: &mut Problems,
+    currency: Option<&str>,
+    first: &Price,
+) -> BTreeMap<UtcTime, Price> {
+    let mut later = BTreeMap::new();
+    let entries = whole.entries(problems, "a mapping from dates to prices");
+    if entries.len() > PRICE_DATES_MAX {
+        let problem = format!("has more than {PRICE_DATES_MAX} dates; remove those that have passed");
+        whole.complain(problems, problem);
+        return later;
+    }
+    for (entry, node) in entries {
+        let last = later.last_key_value();
+        let before = last.map_or(first, |(_, price)| price);
+        let price = read_later(&node.fields(problems, &KEYS[..KEYS_LATER]), problems, currency, before);
+        match entry.key.parse::<UtcTime>() {
+            Err(problem) => problems.add(entry.line, node.path, problem),
+            Ok(from) if last.is_some_and(|(earlier, _)| from <= *earlier) => {
+                problems.add(entry.line, node.path, "must be later than the date before it");
+            }
+            Ok(from) => drop(later.insert(from, price)),
+        }
+    }
+    later
+}
+
+/// Reads a later price. It takes what it leaves out from the price `before`, and prices of tokens change in proportion.
+fn read_later(fields: &Fields<'_>, problems: &mut Problems, currency: Option<&str>, before: &Price) -> Price {
+    let mut price = read_table(fields, problems, currency, before);
+    price.quantities = before.quantities.clone().into_iter().chain(price.quantities).collect();
+    let classes = [before.classes(), price.classes()];
+    if fields.get("above").is_none() {
+        price.above = scale_tables(&before.above, classes);
+    }
+    if ["discount", "surcharge", "when"].iter().any(|key| fields.get(key).is_some()) {
+        read_options(fields, problems, currency, &mut price);
+    } else {
+        price.service_tiers.clone_from(&before.service_tiers);
+        price.factors.clone_from(&before.factors);
+        price.tables = scale_tables(&before.tables, classes);
+    }
+    price
+}
+
+/// Changes each class of these tables as the model's own price of that class has changed.
+fn scale_tables<K: Clone + Ord>(
+    tables: &BTreeMap<K, Price>,
+    [before, after]: [[u64; CLASSES]; 2],
+) -> BTreeMap<K, Price> {
+    let scale = |table: &Price| {
+        let own = table.classes();
+        let named = std::array::from_fn(|class| Some(scale_price(own[class], before[class], after[class])));
+        let above = scale_tables(&table.above, [before, after]);
+        Price { above, quantities: table.quantities.clone(), ..build_price(named, table) }
+    };
+    tables.iter().map(|(key, table)| (key.clone(), scale(table))).collect()
 }
 
 /// Reads the prices of classes and quantities, and `above`.

@@ -23,7 +23,7 @@ use crate::output::group_digits;
 use crate::show::{format_rough_duration, one_line, wall_clock_ms};
 
 /// All checks, in the order of the output.
-pub const ALL: [Check; 16] = [
+pub const ALL: [Check; 17] = [
     ("quorum", check_quorum),
     ("gateways", check_gateways),
     ("metrics", check_metrics),
@@ -38,6 +38,7 @@ pub const ALL: [Check; 16] = [
     ("names", super::names::check),
     ("records", super::orphans::check),
     ("models", super::models::check),
+    ("prices", super::prices::check),
     ("usage", check_usage),
     ("upstreams", super::upstreams::check),
 ];

@@ -9,6 +9,7 @@ mod models;
 mod names;
 mod orphans;
 mod page;
+mod prices;
 mod record;
 mod shards;
 pub(in crate::commands) mod sources;
@@ -48,6 +49,8 @@ struct Observations {
     capitals: Outcome<names::NamesWithCapitals>,
     /// Freezes and overrides that spell a model differently from the plan's prices.
     spelt_subjects: Outcome<models::UnlistedModelSubjects>,
+    /// Models whose imported price is older than this program's.
+    old_prices: Outcome<std::collections::BTreeSet<String>>,
     unused_shard_routes: Outcome<Vec<String>>,
     /// What names something that the plan lacks.
     orphans: Outcome<Vec<String>>,
@@ -71,6 +74,7 @@ pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
     let unreported_shards = record::list_unreported_shards(settings).await;
     let tenants_without_shard = shards::list_tenants_without_shard(settings, &gateways).await;
     let capitals = names::find_names_with_capitals(settings, &nodes).await;
+    let old_prices = prices::find_old_prices(settings).await;
     let spelt_subjects = models::find_unlisted_model_subjects(settings).await;
     let full_balances = upstreams::find_full_balances(settings).await;
     let seen = Observations {
@@ -82,6 +86,7 @@ pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
         tenants_without_shard,
         capitals,
         spelt_subjects,
+        old_prices,
         unused_shard_routes: shards::list_unused_routes(settings).await,
         orphans: orphans::find_orphans(settings).await,
         full_balances,

@@ -3,7 +3,9 @@
 use holdfast_client::{CallError, Client, v1};
 use holdfast_ledger::rules::{MAKERS_GUESSES, PRICE_OUTPUT_MAX, WAITING};
 
-const PLAN: &str = include_str!("../../../../plans/up.yaml");
+use crate::prices::marks::{read_marks, write_marks};
+
+pub const PLAN: &str = include_str!("../../../../plans/up.yaml");
 
 /// Publishes it in a form that the active rules version accepts. `finish` makes the last change to its text.
 pub async fn publish(
@@ -28,7 +30,11 @@ pub async fn publish(
 
 /// The first plan without the keys that an earlier rules version does not know.
 fn downgrade_plan(rules_version: u32) -> String {
-    let mut text = PLAN.replace("    only: makers\n", "");
+    // `from` is the last key of its line.
+    let without_dates = |line: &str| {
+        line.split_once(", from: {").map_or(format!("{line}\n"), |(price, _)| format!("{price} }}\n"))
+    };
+    let mut text = String::from_iter(PLAN.lines().map(without_dates)).replace("    only: makers\n", "");
     if rules_version < PRICE_OUTPUT_MAX {
         let mut parts = text.split(", output_max: ");
         let first = parts.next().unwrap_or_default();
@@ -39,19 +45,24 @@ fn downgrade_plan(rules_version: u32) -> String {
     if rules_version < WAITING {
         text = text.replace("    wait_max: 30s\n", "");
     }
-    text
+    write_marks(&text, &read_marks(PLAN))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use holdfast_ledger::plan::Price;
+
     use super::*;
 
     #[test]
     fn the_first_plan_has_the_same_prices_under_earlier_rules() {
         let plan = holdfast_ledger::Plan::parse(PLAN).unwrap();
         let earlier = holdfast_ledger::Plan::parse(&downgrade_plan(WAITING)).unwrap();
-        assert!(plan.prices.unwrap().models == earlier.prices.unwrap().models);
+        let present = |price: &Price| Price { later: Default::default(), ..price.clone() };
+        let [models, earlier_models] =
+            [&plan, &earlier].map(|plan| plan.prices.as_ref().unwrap().models.values());
+        assert!(models.map(|price| present(price)).eq(earlier_models.map(|price| present(price))));
         assert_eq!(plan.needs.0.unwrap().rules_version, MAKERS_GUESSES);
         let before = holdfast_ledger::Plan::parse(&downgrade_plan(MAKERS_GUESSES - 1)).unwrap();
         assert_eq!(before.needs.0.unwrap().rules_version, PRICE_OUTPUT_MAX);

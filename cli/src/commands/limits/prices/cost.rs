@@ -30,6 +30,8 @@ pub struct Cost {
 #[serde(deny_unknown_fields)]
 struct Call {
     model: String,
+    #[serde(default)]
+    upstream: String,
     form: Option<Form>,
     request: Option<Body>,
     answer: Box<RawValue>,
@@ -43,7 +45,8 @@ pub fn run(settings: &Settings, args: &Cost) -> Outcome {
         return Err(Failure::failed(format!("{} has no prices", args.plan.display())));
     };
     let extension = PlanExtension::read(&plan, &text);
-    let book = PriceList::new(book, &extension).for_bills(Some(currency));
+    let book = book.at(crate::prices::now_ms());
+    let book = PriceList::new(&book, &extension).for_bills(Some(currency));
     for (index, line) in std::io::stdin().lock().lines().enumerate() {
         let line_failure =
             |problem: String| Failure::failed(format!("line {} of standard input: {problem}", index + 1));
@@ -85,7 +88,7 @@ fn calculate_bill(book: &PriceList<'_>, line: &str) -> Result<Bill, String> {
     let bill = bill_of_answer(
         book,
         call.form.unwrap_or(Form::Chat),
-        &call.model,
+        (&call.model, &call.upstream),
         &request,
         call.answer.get().as_bytes(),
     );

@@ -95,5 +95,8 @@ impl ChosenPrices {
 
 /// Whether a request without options costs the same. Lists often forget a discount in one of two entries.
 fn has_same_rates(one: &Price, other: &Price) -> bool {
-    one.classes() == other.classes() && one.above == other.above && one.rates().eq(other.rates())
+    one.classes() == other.classes()
+        && one.above == other.above
+        && one.rates().eq(other.rates())
+        && one.later == other.later
 }

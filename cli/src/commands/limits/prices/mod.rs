@@ -15,6 +15,7 @@ use holdfast_gateway::review::edit::without_entries;
 use holdfast_ledger::Plan;
 use holdfast_ledger::limits::{PLAN_BYTES_MAX, PRICES_PER_PLAN_MAX};
 use holdfast_ledger::plan::{PlanExtension, PriceBook, pattern_of};
+use holdfast_ledger::rules::{DATED_PRICES, RULES_VERSION_MAX};
 use serde_json::json;
 
 use self::dated::DatedEntries;
@@ -22,7 +23,7 @@ use self::own::Ownership;
 use super::plan::{problems, read_text, wrong_document};
 use crate::failure::{Failure, Outcome};
 use crate::output::format_count;
-use crate::prices::marks::{Origin, write_marks};
+use crate::prices::marks::{Origin, write_import_date, write_marks};
 use crate::prices::{self, Choice, Decimal, Line, Model, Notes, Reader, Reason};
 use crate::settings::Settings;
 
@@ -51,7 +52,7 @@ pub enum Command {
     Set(set::Set),
     /// Say what a gateway would book for responses of a provider
     ///
-    /// Each line of standard input is a JSON object with `model` and `answer`, and optionally `request` and `form` (chat, responses,
+    /// Each line of standard input is a JSON object with `model` and `answer`, and optionally `upstream`, `request` and `form` (chat, responses,
     /// messages, embeddings). Needs no cluster.
     Cost(cost::Cost),
 }
@@ -100,8 +101,12 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     };
     let target = args.into.as_deref().map(Target::read).transpose()?;
     let list = read_text(&args.file, LIST_BYTES_MAX)?;
-    let mut chosen =
-        args.selection.choose((&args.file.display().to_string(), &list), target.as_ref(), &[])?;
+    let mut chosen = args.selection.choose(
+        (&args.file.display().to_string(), &list),
+        target.as_ref(),
+        &[],
+        RULES_VERSION_MAX,
+    )?;
     chosen.trim_dated_entries(target.as_ref(), DatedEntries::OwnPrices);
     if !settings.output.is_json() {
         eprint!("{}", chosen.notes.text());
@@ -173,6 +178,7 @@ impl Selection {
         (name, list): (&str, &str),
         target: Option<&Target>,
         default_providers: &[&str],
+        rules_version: u32,
     ) -> Outcome<ChosenPrices> {
         let (currency, rate) = choose_currency(&self, target)?;
         let uses_defaults = self.providers.is_empty();
@@ -208,13 +214,23 @@ impl Selection {
         // Keep only as many models as the plan has room for, and apply the region's prices.
         let other_models = target.map_or(0, |target| target.count_other_models(&models));
         prices::drop_excess_models(&mut models, PRICES_PER_PLAN_MAX.saturating_sub(other_models), &mut notes);
+        let in_force =
+            target.and_then(|target| target.plan.prices.as_ref()).map(|book| book.at(prices::now_ms()));
         for model in models.values_mut() {
+            if rules_version < DATED_PRICES && !model.price.later.is_empty() {
+                model.price.later.clear();
+                notes.add(
+                    Reason::OtherPrices,
+                    &model.name,
+                    "scheduled_pricing, until `holdfast upgrade finish`",
+                );
+            }
             match &self.region {
                 Some(region) => model.move_to(region),
                 None if model.regions.is_empty() => {}
                 None => notes.add(Reason::Regions, &model.name, ""),
             }
-            let find_entry = |name: &str| target?.plan.prices.as_ref()?.models.get(&*pattern_of(name));
+            let find_entry = |name: &str| in_force.as_ref()?.models.get(&*pattern_of(name));
             // A date without an entry has the price of its plain name.
             if let Some(before) = find_entry(&model.name).or_else(|| find_entry(strip_date(&model.name)?))
                 && model.price.keep_unlisted(before)
@@ -348,6 +364,7 @@ impl Target {
         let merged = prices::merge_into_plan(&self.document, &lines, &currency_line);
         let merged = merged.and_then(|merged| without_entries(&merged, &["prices", "models"], obsolete));
         let merged = merged.map(|merged| write_marks(&merged, marks));
+        let merged = merged.map(|merged| if lines.is_empty() { merged } else { write_import_date(&merged) });
         check_size(merged.as_ref().map_or(0, String::len))?;
         let merged = merged.filter(|merged| Plan::parse(merged).is_ok_and(|plan| plan == expected_plan));
         let merged = merged.ok_or_else(|| {

@@ -86,8 +86,7 @@ pub async fn run(settings: &Settings, args: Set) -> Outcome {
             )
         })?;
     let mut problems = Vec::new();
-    let mut kept = before.as_ref().map(|before| before.list_kept_keys(&path, &values)).unwrap_or_default();
-    kept.retain(|key| !["input_max", "output_max", "final"].contains(key));
+    let kept = before.as_ref().map(|before| before.list_kept_keys(&path, &values)).unwrap_or_default();
     if !kept.is_empty() {
         problems.push(format!(
             "the model keeps its other prices: {}; to change them, edit the plan",

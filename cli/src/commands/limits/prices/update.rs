@@ -53,8 +53,8 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
     let target = Target::parse(Path::new("the active plan"), active.document)?;
 
     let list = read_list(settings, &args.from).await?;
-    let mut chosen = args.selection.choose((&args.from, &list), Some(&target), &PROVIDERS)?;
     let rules_version = client.rules_in_force().await.unwrap_or(0);
+    let mut chosen = args.selection.choose((&args.from, &list), Some(&target), &PROVIDERS, rules_version)?;
     if rules_version < PRICE_OUTPUT_MAX {
         for line in chosen.lines.values_mut() {
             line.output_max = None;

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use holdfast_node::storage::{DirectoryLock, LockError, is_system_entry, read_secret, write_secret};
 

@@ -90,9 +90,10 @@ impl Admission {
         self.policy.clone()
     }
 
-    /// The latest policy that this gateway knows. `None` until it has read the plan.
+    /// The latest policy that this gateway knows, with the present prices. `None` until it has read the plan.
     pub fn policy(&self) -> Option<Arc<Policy>> {
-        self.policy.borrow().clone()
+        let policy = self.policy.borrow().clone()?;
+        Some(policy.at(self.ledger_ms()))
     }
 
     /// Like [`Admission::policy`], but waits for it as long as an admission may take, since a gateway that has just started will
@@ -105,8 +106,8 @@ impl Admission {
             return None;
         }
         let mut latest = self.policy.clone();
-        let known = tokio::time::timeout(self.breaker.deadline, latest.wait_for(Option::is_some)).await;
-        known.ok()?.ok()?.clone()
+        drop(tokio::time::timeout(self.breaker.deadline, latest.wait_for(Option::is_some)).await);
+        self.policy()
     }
 
     /// What an entry point knows of a request, with the name of this gateway. Details never contain a prompt, a response or a

@@ -1,10 +1,10 @@
 //! Chooses the price at which a response is billed. A response may name a different model than its request did. That
 //! can be another name of the same model, or really another model with its own price.
 
-use holdfast_proto::ledger::plan::{Bill, BillItem, Metered, Price};
+use holdfast_proto::ledger::plan::{Bill, BillItem, Metered, Price, TokenClasses};
 use holdfast_proto::usage::GUESSED_PRICE;
 
-use super::{NameForms, Policy, PriceSource, ResolvedModel, is_free, strip_date};
+use super::{NameForms, Policy, PriceSource, ResolvedModel, strip_date};
 
 /// What the plan knows of the model that a response names.
 pub struct AnsweredModel<'a> {
@@ -29,9 +29,19 @@ impl<'a> AnsweredModel<'a> {
     }
 }
 
-/// The bill of a usage, with a mark if the price is a guess.
-pub fn make_bill(price: &Price, is_guess: bool, used: &Metered) -> Bill {
-    let mut bill = price.bill(used);
+impl ResolvedModel {
+    /// Adds the fee of a router to the bill of the model that it has chosen.
+    pub fn add_router_fee(&self, bill: &mut Bill, tokens: TokenClasses) {
+        if let Some(fee) = self.router_fee {
+            let item = BillItem { name: "router_input".into(), quantity: tokens.prompt(), price: Some(fee) };
+            bill.add(Bill { items: vec![item], ..Bill::default() }, "");
+        }
+    }
+}
+
+/// The bill of a usage at the most expensive of these upstreams, with a mark if the price is a guess.
+pub fn make_bill(price: &Price, is_guess: bool, upstreams: &[String], used: &Metered) -> Bill {
+    let mut bill = price.bill_at_dearest(upstreams, used);
     if is_guess && !bill.items.is_empty() {
         bill.items.push(BillItem { name: GUESSED_PRICE.into(), quantity: 1, price: None });
     }
@@ -40,17 +50,26 @@ pub fn make_bill(price: &Price, is_guess: bool, used: &Metered) -> Bill {
 
 impl Policy {
     /// The bill of a request for one model. `None` if neither that model nor the one of the response has a price.
-    pub(crate) fn bill(&self, requested: &str, answered: &str, used: &Metered) -> Option<Bill> {
+    pub(crate) fn bill(
+        &self,
+        requested: &str,
+        answered: &str,
+        upstream: &str,
+        used: &Metered,
+    ) -> Option<Bill> {
         let request_model = self.resolve(requested);
         let response_model = self.resolve(answered);
         let AnsweredModel { name, family, own_price } = AnsweredModel::new(answered, &response_model);
         let forms = NameForms::new(requested);
         let is_same_model = forms.contains(name) || family.is_some_and(|pattern| forms.fits(pattern));
-        if let Some(price) = request_model.price.as_deref()
-            && (request_model.is_final || is_same_model || own_price.is_none())
-        {
-            return Some(make_bill(price, request_model.is_guess && !is_free(price), used));
-        }
-        Some(make_bill(own_price?, response_model.is_guess, used))
+        let (price, is_guess) = match request_model.price.as_deref() {
+            Some(price) if request_model.is_final || is_same_model || own_price.is_none() => {
+                (price, request_model.is_guess)
+            }
+            _ => (own_price?, response_model.is_guess),
+        };
+        let mut bill = make_bill(price, is_guess, &[upstream.to_owned()], used);
+        request_model.add_router_fee(&mut bill, used.tokens);
+        Some(bill)
     }
 }

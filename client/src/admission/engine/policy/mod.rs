@@ -5,6 +5,7 @@
 
 mod billing;
 mod counted_name;
+mod dates;
 mod degrading;
 mod follow;
 mod freezes;
@@ -22,7 +23,7 @@ use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName, RouteName, TenantId};
 use holdfast_proto::ledger::plan::{
     Audience, Emergency, LabelSource, Level, Limit, OnUnavailable, ParsedPlan, Plan, PlanExtension, Price,
-    Rollout, Route, Rule, TenantRecord,
+    PriceBook, Rollout, Route, Rule, TenantRecord,
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::rules::{
@@ -47,8 +48,8 @@ pub use self::models::AllowedModels;
 use self::models::KnownModel;
 pub use self::names::{ModelNames, NamedRequest};
 pub use self::prices::{
-    NameForms, PriceList, PriceSource, ResolvedModel, find_plain_entry, is_free, resolve, strip_date,
-    sum_token_prices,
+    NameForms, PriceList, PriceSource, ResolvedModel, find_plain_entry, is_free, is_router_name, resolve,
+    strip_date, sum_token_prices,
 };
 use self::records::TenantRecords;
 use crate::admission::engine::limits::PRICES_CACHED_MAX;
@@ -65,6 +66,9 @@ pub struct Policy {
     /// and these `model_settings`.
     known_models: Arc<Cache<String, Arc<KnownModel>>>,
     model_settings: Arc<ModelSettings>,
+    /// Set by [`Policy::at`] if a later price of `plan` has begun.
+    later_prices: Option<Arc<PriceBook>>,
+    periods: dates::Periods,
     /// Set if `plan` is an earlier one, because the active plan cannot be read.
     unreadable: Option<UnreadablePlan>,
     records: TenantRecords,
@@ -104,6 +108,8 @@ impl Policy {
             extension: Arc::default(),
             known_models: empty_cache(),
             model_settings: Arc::default(),
+            later_prices: None,
+            periods: dates::Periods::default(),
             unreadable: None,
             records: TenantRecords::default(),
             rules_version,
@@ -120,7 +126,14 @@ impl Policy {
     pub fn with_parsed_plan(&self, generation: u64, parsed: &ParsedPlan) -> Policy {
         let plan = Arc::clone(parsed.plan());
         let extension = Arc::clone(parsed.extension());
-        Policy { generation, plan, extension, known_models: empty_cache(), ..self.clone() }
+        Policy {
+            generation,
+            plan,
+            extension,
+            known_models: empty_cache(),
+            later_prices: None,
+            ..self.clone()
+        }
     }
 
     #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_proto::figures::add_cost;
+use holdfast_proto::figures::add_cost_at;
 use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
@@ -96,7 +96,7 @@ impl Policy {
     }
 
     fn price_list(&self) -> Option<PriceList<'_>> {
-        let list = PriceList::new(self.plan.prices.as_ref()?, &self.extension);
+        let list = PriceList::new(self.prices()?, &self.extension);
         Some(list.for_bills(self.plan.currency.as_deref()))
     }
 
@@ -123,11 +123,12 @@ impl Policy {
     /// Completes a request as a gateway would: sets the names of its model, and adds the cost of the
     /// tokens. `prompt` is the number of input tokens. Returns false if no cost was added: the request names money
     /// itself, no limit counts money, or there is no price.
-    pub fn complete_request(&self, request: &mut NamedRequest, prompt: u64) -> bool {
+    pub fn complete_request(&self, request: &mut NamedRequest, prompt: u64, upstream: Option<&str>) -> bool {
         let (_, resolved) = self.resolve_for_hold(request.model.as_ref().map_or("", |model| model.as_str()));
         // If no name matches all limits, the request gets the best one. That is good enough to explain its limits.
         let _ = self.rename_model(request);
-        self.counts_money(request) && add_cost(request, resolved.price.as_deref(), prompt)
+        let upstreams = Vec::from_iter(upstream.map(str::to_owned));
+        self.counts_money(request) && add_cost_at(request, resolved.price.as_deref(), prompt, &upstreams)
     }
 
     /// This policy with these settings.

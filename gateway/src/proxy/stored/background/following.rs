@@ -269,7 +269,10 @@ async fn complete_prices(tally: &mut UsageTally, store: &Store) {
     if tally.prices.policy.is_none() {
         let plans = &store.background.earlier_plans;
         let generation = tally.trail.price_generation;
-        tally.prices.policy = Box::pin(plans.find_policy(&store.services.admission, generation)).await;
+        let admission = &store.services.admission;
+        let policy = Box::pin(plans.find_policy(admission, generation)).await;
+        let age_ms = u64::try_from(tally.began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        tally.prices.policy = policy.map(|policy| policy.at(admission.ledger_ms().saturating_sub(age_ms)));
     }
 }
 

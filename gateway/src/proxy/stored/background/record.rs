@@ -156,6 +156,7 @@ impl Record {
             is_prompt_guessed: false,
             prices: Prices {
                 is_final: self.is_final,
+                upstreams: vec![self.upstream.clone()],
                 assumed: Metered { options: self.options.clone(), ..Metered::default() },
                 others: self
                     .others

@@ -50,6 +50,7 @@ impl BatchHold {
         for at in 0..lines.len() {
             let (_, mut line) = lines.read(at).await?;
             line.model = line.model.and_then(|model| provider_name(&model.to_string()).parse().ok());
+            line.prices.upstreams = vec![upstream.config.name.clone()];
             line.other_models = line.other_models.iter().map(provider_name).collect();
             let price = find_prices(policy, request, &mut line, &store.services.config.requests);
             let price = price.map_err(add_line_number(at))?;
@@ -136,5 +137,9 @@ fn max_cost(line: &mut ParsedRequest, price: &Price) -> u64 {
     let used = Metered { tokens: line.estimate.classes(line.estimate.completion), ..line.requested.clone() };
     let used = used.with_option("service_tier", BATCH_TIER);
     let others = line.prices.others.iter().map(|(_, price)| &**price);
-    others.chain([price]).map(|price| price.bill(&used).cost()).max().unwrap_or(0)
+    others
+        .chain([price])
+        .map(|price| price.bill_at_dearest(&line.prices.upstreams, &used).cost())
+        .max()
+        .unwrap_or(0)
 }

@@ -6,16 +6,20 @@
 mod forms;
 mod list;
 mod makers;
+mod routers;
 #[cfg(test)]
 mod tests;
 mod twins;
 
 use std::sync::Arc;
 
-use holdfast_proto::ledger::plan::{Price, PriceBook, UnknownPrice, is_pattern, pattern_matches, pattern_of};
+use holdfast_proto::ledger::plan::{
+    Price, PriceBook, UPSTREAM, UnknownPrice, is_pattern, pattern_matches, pattern_of,
+};
 
 pub use self::forms::{NameForms, strip_date};
 pub use self::list::PriceList;
+pub use self::routers::is_router_name;
 pub use self::twins::find_plain_entry;
 use super::ModelSettings;
 
@@ -43,6 +47,8 @@ pub struct ResolvedModel {
     pub is_final: bool,
     /// The largest maximum of a completion that the model accepts, tokens.
     pub output_max: Option<u64>,
+    /// What a router takes for a million tokens of the prompt. `price` is then a guess for the model that it will choose.
+    pub router_fee: Option<u64>,
 }
 
 /// Where the price of a name comes from, in the order of precedence.
@@ -126,6 +132,7 @@ pub fn resolve(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Re
     let keys = [Some(&*own_key), resolved.listed.as_deref(), resolved.key.as_deref()];
     let output_max = keys.into_iter().flatten().find_map(|key| book.extension_of(key).output_max);
     resolved.output_max = output_max;
+    routers::separate_fee(book, name, &mut resolved);
     if let Some(currency) = book.billing_currency {
         let names: Vec<&str> = std::iter::once(name).chain(resolved.key.as_deref()).collect();
         resolved.price = resolved.price.map(|price| makers::add_terms(price, &names, currency));
@@ -269,10 +276,11 @@ fn differs_only_in_date(name: &str, entry: &str) -> bool {
     strip_date(name).is_some_and(|plain| plain == entry || strip_date(entry) == Some(plain))
 }
 
-/// Whether a request without options costs nothing but the fees of its tools.
+/// Whether a request without options costs nothing but the fees of its tools, at every upstream.
 pub fn is_free(price: &Price) -> bool {
     price.classes() == [0; 8]
         && price.rates().all(|(name, rate)| rate.per_million == 0 || name.ends_with("_requests"))
+        && price.tables.iter().all(|(conditions, table)| !conditions.contains_key(UPSTREAM) || is_free(table))
 }
 
 /// The sum of the prices of input and output, by which models are compared.

@@ -243,7 +243,7 @@ fn only_the_exact_name_has_a_final_price() {
     for (requested, micros) in
         [("reserved", 10), ("Reserved", 10), ("reserved-2026-01-01", 50), ("vendor/reserved", 50)]
     {
-        assert_eq!(policy.bill(requested, "big", &used).unwrap().cost(), micros, "{requested}");
+        assert_eq!(policy.bill(requested, "big", "", &used).unwrap().cost(), micros, "{requested}");
     }
 }
 
