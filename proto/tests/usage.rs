@@ -45,6 +45,7 @@ fn any_details(random: &mut ChaCha8Rng) -> v1::UsageDetails {
         status,
         tokens,
         fees,
+        price_generation: (status % 3).into(),
         ..Default::default()
     }
 }

@@ -38,6 +38,8 @@ pub struct ModelGroup {
     pub prices: BTreeMap<String, Price>,
     /// The first deployment that has no price.
     pub unpriced_at: Option<At>,
+    /// The listed models of its deployments. `None` stands for one at Azure that the import cannot see.
+    pub listed_names: Vec<Option<String>>,
     /// If it is a router, the models of the price list that may answer for it.
     pub routed_models: Vec<Model>,
     /// The access groups that have it.
@@ -54,6 +56,7 @@ struct Deployment {
     key_defaults: Budget,
     prices: BTreeMap<String, Price>,
     routed_models: Vec<Model>,
+    listed_name: Option<String>,
     access_groups: Vec<String>,
     target: Option<Target>,
 }
@@ -160,6 +163,7 @@ fn read_deployment(
     let groups = info.get("access_groups").map(Node::items).unwrap_or_default();
     let prices = BTreeMap::from_iter(prices.into_iter().map(|(pattern, model)| (pattern, model.price)));
     Deployment {
+        listed_name: listed.first().map(|(_, model)| model.name.clone()),
         routed_models: list.filter(|_| is_router).map(PriceList::list_routed_models).unwrap_or_default(),
         access_groups: groups.iter().filter_map(Node::text).map(str::to_owned).collect(),
         target: (!is_blocked).then(|| Target {
@@ -324,6 +328,11 @@ fn combine_deployments(
             .iter()
             .find(|deployment| deployment.prices.is_empty() && deployment.target.is_some())
             .map(|deployment| deployment.at.clone()),
+        listed_names: deployments
+            .iter()
+            .filter(|deployment| deployment.listed_name.is_some() || deployment.provider.starts_with("azure"))
+            .map(|deployment| deployment.listed_name.clone())
+            .collect(),
         routed_models: deployments.iter().flat_map(|deployment| deployment.routed_models.clone()).collect(),
         access_groups: deployments.iter().flat_map(|deployment| deployment.access_groups.clone()).collect(),
         targets: deployments.iter().filter_map(|deployment| deployment.target.clone()).collect(),

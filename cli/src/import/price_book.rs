@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::admission::engine::policy::strip_date;
 use holdfast_ledger::limits::PRICES_PER_PLAN_MAX;
 use holdfast_ledger::plan::pattern_of;
 use holdfast_yaml::At;
@@ -125,7 +126,11 @@ fn collect_lines<'a>(
     // As in LiteLLM, a model's own name goes before a wildcard that has the name too.
     let (wildcards, exact): (Vec<_>, Vec<_>) = groups.iter().partition(|group| group.name.ends_with('*'));
     for group in exact.into_iter().chain(wildcards) {
-        for (pattern, highest) in &group.prices {
+        // A dated name follows its plain name, which may have further upstreams.
+        let is_twin = |pattern: &str, price| {
+            strip_date(pattern).is_some_and(|plain| group.prices.get(plain) == Some(price))
+        };
+        for (pattern, highest) in group.prices.iter().filter(|(pattern, price)| !is_twin(pattern, price)) {
             let price = offers.merge(pattern, highest, &group.at, notes).unwrap_or_else(|| highest.clone());
             let aliases = group.aliases.iter().filter(|_| *pattern == group.pattern);
             for key in aliases.chain([pattern]) {
@@ -133,8 +138,20 @@ fn collect_lines<'a>(
             }
         }
     }
-    for group in groups {
-        for model in &group.routed_models {
+    // A response pays the entry of the model that it names. So the models behind a router must not include those of other deployments.
+    let listed_names = groups.iter().flat_map(|group| &group.listed_names).map(Option::as_deref);
+    let own_names: Option<Vec<&str>> =
+        listed_names.chain(offers.by_model.keys().map(|model| Some(*model))).collect();
+    let own_names = own_names.map(|names| BTreeSet::from_iter(names.into_iter().map(simplify_name)));
+    for group in groups.iter().filter(|group| !group.routed_models.is_empty()) {
+        let Some(own_names) = &own_names else {
+            let text = "is a router: add the prices of the models behind it, or name each Azure deployment's model in model_info.base_model";
+            notes.add(&group.at, format!("model {}", group.name), text);
+            continue;
+        };
+        for model in
+            group.routed_models.iter().filter(|model| !own_names.contains(&simplify_name(&model.name)))
+        {
             lines
                 .entry(pattern_of(&model.name).into_owned())
                 .or_insert_with(|| (&group.at, model.price.clone()));
@@ -146,4 +163,10 @@ fn collect_lines<'a>(
         }
     }
     lines
+}
+
+/// A model's name without its prefixes and its date, in lower case.
+fn simplify_name(name: &str) -> String {
+    let name = name.rsplit('/').next().unwrap_or(name);
+    strip_date(name).unwrap_or(name).to_lowercase()
 }

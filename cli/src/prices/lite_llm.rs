@@ -36,10 +36,11 @@ const SEARCHING: [&str; 3] = ["openai", "anthropic", "gemini"];
 type FieldReader = fn(&mut Draft, &str, &RawValue, &mut Reader);
 
 /// The fields that hold more than one amount: the prefix of each name, and its reader.
-pub const COMPOUND_FIELDS: [(&str, FieldReader); 5] = [
+pub const COMPOUND_FIELDS: [(&str, FieldReader); 6] = [
     ("tiered_pricing", read_ranges),
     (SEARCH_FEES, read_searches),
     ("provider_specific_entry", read_factors),
+    ("background_completion_window_discount_multiplier", read_window),
     ("regional_processing_uplift_multiplier", read_region),
     ("regional_endpoint_uplift_multiplier", read_region),
 ];
@@ -307,6 +308,19 @@ fn read_factors(draft: &mut Draft, name: &str, value: &RawValue, reader: &mut Re
         }
         let option = if field.ends_with("fast") { SPEED } else { "inference_geo" };
         draft.model.price.factors.insert(make_condition(option, &field), percent.min(FACTOR_PERCENT_MAX));
+    }
+}
+
+/// Reads the factor of a background response with the completion window that ends the name of the field.
+fn read_window(draft: &mut Draft, name: &str, value: &RawValue, _: &mut Reader) {
+    let window =
+        name.split_once("multiplier_").map(|(_, window)| window).filter(|window| super::is_word(window));
+    let percent = parse_number(value).and_then(|factor| u32::try_from(factor.scale_and_round_up(2)?.0).ok());
+    match window.zip(percent.filter(|percent| *percent <= FACTOR_PERCENT_MAX)) {
+        Some((window, percent)) => {
+            _ = draft.model.price.factors.insert(make_condition("completion_window", window), percent)
+        }
+        None => draft.leave_out(name, value),
     }
 }
 

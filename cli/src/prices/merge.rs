@@ -8,7 +8,7 @@ use std::iter::once;
 use std::sync::Arc;
 
 use holdfast_ledger::Plan;
-use holdfast_ledger::limits::{FACTOR_PERCENT_MAX, PRICE_CONDITIONS_MAX, PRICE_DATES_MAX};
+use holdfast_ledger::limits::{PRICE_CONDITIONS_MAX, PRICE_DATES_MAX};
 use holdfast_ledger::plan::{self, Conditions, Metered, TOKENS_PER_PRICE, TokenClasses, UPSTREAM};
 
 use super::is_word;
@@ -66,7 +66,7 @@ fn merge_present(prices: &[&Price], upstreams: &[&str]) -> Price {
         let Some(parsed) = parse_as_in_plan(price) else { return (*price).clone() };
         sources.push(Source { price, parsed });
     }
-    let shape = Shape::of(&sources);
+    let shape = Shape::of(&sources, !upstreams.is_empty());
     let (usual_sources, own_sources) = sources.split_at(sources.len() - upstreams.len());
     let usual = shape.fill(usual_sources);
     let mut merged = usual.clone();
@@ -93,23 +93,23 @@ fn add_upstream(merged: &mut Price, upstream: &str, own: Price, usual: &Price) {
         let tables = once((Conditions::new(), own.base)).chain(own.tables);
         merged.tables.extend(tables.map(|(conditions, table)| (at_upstream(conditions), table)));
     }
-    // Factors are multiplied, so this one corrects the usual one.
-    for ((conditions, percent), &usual) in own.factors.into_iter().zip(usual.factors.values()) {
-        if percent != usual && usual > 0 {
-            merged
-                .factors
-                .insert(at_upstream(conditions), (percent * 100).div_ceil(usual).min(FACTOR_PERCENT_MAX));
-        }
-    }
 }
 
 impl Shape {
-    fn of(sources: &[Source<'_>]) -> Shape {
+    /// `is_exact`: a factor that differs between the sources becomes a table, since it could not depend on the upstream otherwise.
+    fn of(sources: &[Source<'_>], is_exact: bool) -> Shape {
         let prices = || sources.iter().map(|source| source.price);
         let tables =
             Vec::from_iter(prices().flat_map(|price| once(&price.base).chain(price.tables.values())));
-        let combinations = combine_conditions(prices().flat_map(|price| price.tables.keys()));
         let factors = prices().flat_map(|price| price.factors.keys());
+        let differs = |conditions: &&Conditions| {
+            is_exact
+                && prices()
+                    .any(|price| price.factors.get(*conditions) != sources[0].price.factors.get(*conditions))
+        };
+        let combinations = combine_conditions(
+            prices().flat_map(|price| price.tables.keys()).chain(factors.clone().filter(differs)),
+        );
         Shape {
             lengths: tables.iter().flat_map(|table| table.above.keys().copied()).collect(),
             items: list_items(&tables),
@@ -406,7 +406,6 @@ mod tests {
                 price.retain(|item, _| item.is_class());
                 price.tables.retain(|conditions, _| conditions.keys().eq([SERVICE_TIER]));
                 price.factors.retain(|conditions, _| conditions.keys().eq([SPEED]));
-                price.factors.values_mut().for_each(|percent| *percent = (*percent).min(200));
                 price
             });
             let first = one.clone();

@@ -90,7 +90,7 @@ fn the_index_keeps_no_value_in_memory_and_is_built_again_after_damage() {
     let read_report = || report(Reader::new(&record, Some(&index)), (0, 0), &["user"], "", "kind=settlement");
     let before = read_report().unwrap();
 
-    for file in dir.path().join("usage-index/values").read_dir().unwrap() {
+    for file in dir.path().join("usage-index/values-2").read_dir().unwrap() {
         std::fs::write(file.unwrap().path(), b"damaged").unwrap();
     }
     assert_eq!(read_report().unwrap(), before);

@@ -112,14 +112,14 @@ impl<'a> RowSummary<'a> {
         Ok(summary)
     }
 
-    /// Reads an encoded `UsageDetails`. Fields 1 to 4 (gateway, model, upstream and status) go into the key. Field 5
-    /// has the tokens of one class, 9 the provider's id, and 10 the trace id.
+    /// Reads an encoded `UsageDetails`. Fields 1 to 4 (gateway, model, upstream and status) and 8 (price generation) go
+    /// into the key. Field 5 has the tokens of one class, 9 the provider's id, and 10 the trace id.
     fn add_details(&mut self, details: &'a [u8], key: &mut Vec<u8>) -> Result<(), FieldError> {
         let mut fields = Fields(details);
         while let Some(field) = fields.next_field()? {
             match field {
                 (number @ 1..=3, Value::Bytes(name)) => put_bytes(key, number, name),
-                (4, Value::Number(status)) => put_optional_number(key, 4, status),
+                (number @ (4 | 8), Value::Number(value)) => put_optional_number(key, number, value),
                 (5, Value::Bytes(item)) if self.kind != UsageKind::Estimate as i32 => {
                     self.add_tokens(item)?
                 }

@@ -365,5 +365,20 @@ fn a_price_that_is_not_certain_is_marked() {
         notes.contains("config.yaml:4: model half: has no price") && !notes.contains("--prices"),
         "{notes}"
     );
-    assert_eq!((book.models["smart"].input, book.models["gpt-8"].input), (140_000, 1_000_000));
+    assert_has(&notes, &["model smart: is a router"]);
+    assert!(imported.upstreams.document.contains("use_reported_cost = true"));
+}
+
+#[test]
+fn a_router_brings_the_prices_of_models_that_no_other_deployment_has() {
+    let router = "model_list:\n- { model_name: smart, litellm_params: { model: azure/model-router } }\n";
+    let own =
+        "- { model_name: own, litellm_params: { model: hosted_vllm/org/GPT-8, input_cost_per_token: 0 } }\n";
+    for (more, wanted) in [("", Some(1_000_000)), (own, None)] {
+        let book = run(&format!("{router}{more}"), &json!({})).1.prices.unwrap();
+        assert_eq!(
+            (book.models["smart"].input, book.price("gpt-8").map(|price| price.input)),
+            (140_000, wanted)
+        );
+    }
 }

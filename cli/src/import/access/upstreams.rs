@@ -196,6 +196,10 @@ impl<'a> Upstream<'a> {
                 )
             }
         }
+        // The model that answers may be another one than the request names.
+        if provider == "openrouter" {
+            text += "use_reported_cost = true\n";
+        }
         if self.yields {
             text += "other_models = true\n";
         }

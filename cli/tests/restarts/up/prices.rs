@@ -380,8 +380,8 @@ fn all_readers_agree_before_and_after_the_date_of_a_price() {
     home.ask(&["plan", "apply", &file]).document();
     home.await_cost(&key, model, 5 * cost_of(input, output));
     assert_readers_agree(&home, &key, 5, &SPELLINGS[12..13]);
-    let report = home.ask(&["usage", "report", "--by", "price_generation"]).document().to_string();
-    assert!(report.contains("price_generation"), "{report}");
+    let report = home.ask(&["usage", "report", "--by", "price_generation"]).document();
+    assert!(report["lines"].as_array().unwrap().len() >= 3, "{report}");
 }
 
 #[test]

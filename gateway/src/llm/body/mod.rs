@@ -183,7 +183,7 @@ impl Body {
 
     /// Whether the body has a field, even if it is `null`.
     pub(crate) fn has(&self, field: &str) -> bool {
-        self.0.get(field).is_some()
+        self.0.contains_key(field)
     }
 
     /// The text of a field, in the memory of the body; `None` if it is absent or `null`.

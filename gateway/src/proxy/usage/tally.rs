@@ -422,6 +422,7 @@ impl UsageTally {
             && self.form != Form::Plain
             && self.prices.pricing(model, price).is_replaced_by(&self.trail.model)
             && policy.resolve(model).source == PriceSource::Entry
+            && policy.resolve(model).router_fee.is_none()
         {
             services.final_advice.log_once(model, &self.trail.model);
         }

@@ -81,6 +81,17 @@ impl Setup {
 
     fn write_price_entry(&self, name: &str, price: Price) -> String {
         let mut entry = json!(price);
+        if self.has_upstream_prices {
+            let when =
+                self.upstreams.iter().map(|upstream| (format!("upstream={}", upstream.name), json!(price)));
+            entry = json!(price.scale(300));
+            entry["when"] = Value::from_iter(when);
+        }
+        if self.has_dated_prices {
+            let mut ended = json!(price.scale(700));
+            ended["from"] = json!({"2020-01-01": entry, "9000-01-01": price.scale(10)});
+            entry = ended;
+        }
         if self.final_model.is_some_and(|model| model.name() == name) {
             entry["final"] = true.into();
         }

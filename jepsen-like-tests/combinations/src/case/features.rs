@@ -28,6 +28,8 @@ pub enum Feature {
     Shards,
     OpenRoutes,
     FinalPrices,
+    DatedPrices,
+    UpstreamPrices,
     OutputMax,
     Counts,
     UnitName,
@@ -102,6 +104,8 @@ const THEMES: [&[Feature]; 4] = {
             NewPrices,
             NewAliases,
             FinalPrices,
+            DatedPrices,
+            UpstreamPrices,
             ProviderErrors,
         ],
         &[

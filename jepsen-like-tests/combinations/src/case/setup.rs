@@ -51,6 +51,12 @@ pub struct Setup {
     /// Whether the price entries have the key `output_max`.
     #[serde(default)]
     pub states_output_max: bool,
+    /// Whether each price is written as a later price that has begun, between two that nobody may pay.
+    #[serde(default)]
+    pub has_dated_prices: bool,
+    /// Whether each price is written for each upstream, beside a higher one that nobody may hold or pay.
+    #[serde(default)]
+    pub has_upstream_prices: bool,
     /// The names that an API key may use. A key without an entry may use all.
     pub allowed: BTreeMap<String, Vec<String>>,
     pub routes: Routes,

@@ -79,16 +79,17 @@ impl UsageIndex {
             return Ok(false);
         }
         self.close();
-        let values = self.dir.join("values");
-        // Releases before 0.8 have their index in sled.
+        let values = self.dir.join("values-2");
+        // The sums of releases before 0.10 lack the price generation. Releases before 0.8 have their index in sled.
+        let earlier_values = self.dir.join("values");
         let earlier = Paths::new(&self.dir);
         // `has_failed` stays set until this opening has succeeded.
-        if self.has_failed.swap(true, Ordering::Relaxed) || earlier.db.exists() {
+        if self.has_failed.swap(true, Ordering::Relaxed) || earlier_values.exists() || earlier.db.exists() {
             tracing::warn!(
                 "the index of the usage record is built again; reports and searches are slower meanwhile"
             );
-            if values.exists() {
-                std::fs::remove_dir_all(&values)?;
+            for folder in [&values, &earlier_values].into_iter().filter(|folder| folder.exists()) {
+                std::fs::remove_dir_all(folder)?;
             }
             earlier.drop_index()?;
         }

@@ -147,6 +147,8 @@ struct ChosenPrices {
     kept: Vec<String>,
     /// The marks of the plan's prices after the import.
     marks: BTreeMap<String, Origin>,
+    /// Whether the list has later prices that the active rules version does not accept.
+    lacks_later_prices: bool,
 }
 
 impl ChosenPrices {
@@ -216,14 +218,10 @@ impl Selection {
         prices::drop_excess_models(&mut models, PRICES_PER_PLAN_MAX.saturating_sub(other_models), &mut notes);
         let in_force =
             target.and_then(|target| target.plan.prices.as_ref()).map(|book| book.at(prices::now_ms()));
+        let mut lacks_later_prices = false;
         for model in models.values_mut() {
-            if rules_version < DATED_PRICES && !model.price.later.is_empty() {
-                model.price.later.clear();
-                notes.add(
-                    Reason::OtherPrices,
-                    &model.name,
-                    "scheduled_pricing, until `holdfast upgrade finish`",
-                );
+            if rules_version < DATED_PRICES {
+                lacks_later_prices |= !std::mem::take(&mut model.price.later).is_empty();
             }
             match &self.region {
                 Some(region) => model.move_to(region),
@@ -252,6 +250,7 @@ impl Selection {
             obsolete: BTreeSet::new(),
             kept: Vec::new(),
             marks: BTreeMap::new(),
+            lacks_later_prices,
         })
     }
 }
@@ -341,7 +340,7 @@ impl Target {
     /// The plan's text with these prices, and how many of them are new or changed.
     fn merge_prices(
         &self,
-        ChosenPrices { lines, book, currency, obsolete, marks, .. }: &ChosenPrices,
+        ChosenPrices { lines, book, currency, obsolete, marks, lacks_later_prices, .. }: &ChosenPrices,
     ) -> Outcome<(String, usize)> {
         let mut lines = lines.clone();
         // The text is edited in place, so that its comments stay. The same change is made to the parsed plan, and the
@@ -364,7 +363,9 @@ impl Target {
         let merged = prices::merge_into_plan(&self.document, &lines, &currency_line);
         let merged = merged.and_then(|merged| without_entries(&merged, &["prices", "models"], obsolete));
         let merged = merged.map(|merged| write_marks(&merged, marks));
-        let merged = merged.map(|merged| if lines.is_empty() { merged } else { write_import_date(&merged) });
+        let merged = merged.map(|merged| {
+            if lines.is_empty() || *lacks_later_prices { merged } else { write_import_date(&merged) }
+        });
         check_size(merged.as_ref().map_or(0, String::len))?;
         let merged = merged.filter(|merged| Plan::parse(merged).is_ok_and(|plan| plan == expected_plan));
         let merged = merged.ok_or_else(|| {

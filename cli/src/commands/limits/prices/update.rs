@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_gateway::review::{ReplacementWarnings, Review};
+use holdfast_ledger::plan::PlanError;
 use holdfast_ledger::rules::{LISTED_NAMES, PRICE_OUTPUT_MAX};
 use holdfast_proto::v1::plan_ref::Plan as Ref;
 use holdfast_proto::{json, v1};
@@ -90,6 +91,10 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
 
     let mut warnings =
         Review::of(&merged).map(|review| review.list_edit_warnings(&target.plan)).unwrap_or_default();
+    if chosen.lacks_later_prices {
+        let problem = "the list announces later prices; to get them, repeat this command after `holdfast upgrade finish`".to_owned();
+        warnings.push(PlanError { line: 1, path: "prices".to_owned(), problem });
+    }
     let warning_lines: Vec<String> =
         warnings.iter().map(ToString::to_string).chain(replacement.sentences()).collect();
     warnings.extend(replacement.findings());

@@ -36,6 +36,9 @@ pub fn add_plan(sources: &Sources<'_>, setup: &mut Setup) {
 }
 
 fn add_price_keys(sources: &Sources<'_>, setup: &mut Setup) {
+    setup.has_dated_prices = sources.has(Feature::DatedPrices);
+    // A program names no upstream.
+    setup.has_upstream_prices = sources.has(Feature::UpstreamPrices) && !sources.has(Feature::Limiter);
     if sources.has(Feature::LinkedPrompts) {
         setup.input_max = Some(600);
     }
