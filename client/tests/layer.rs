@@ -81,6 +81,26 @@ async fn what_a_response_says_is_settled() {
 }
 
 #[tokio::test]
+async fn a_request_that_passes_several_layers_has_one_reservation() {
+    let mut member = Fake::spawn().await;
+    let client = client(&[&member.address]);
+    let limits =
+        ReserveLayer::new(&client, |_| Some(holdfast_client::Request::new("acme", "http").units(30)));
+    let service = Router::new()
+        .route("/", get(|Extension(meter): Extension<Meter>| async move { meter.used_units(8.0) }))
+        .layer(ReserveLayer::new(&client, |_| None))
+        .layer(limits.clone())
+        .layer(limits);
+    let answering = ask(&service, "/");
+    member.next().await.answer().await;
+    let settle = member.next().await;
+    assert_eq!(settled(&settle), (Some(8), false));
+    settle.answer().await;
+    assert_eq!(answering.await.unwrap().status(), 200);
+    assert!(member.nothing_came());
+}
+
+#[tokio::test]
 async fn free_responses_cost_only_what_the_handler_states() {
     use axum::http::StatusCode;
     async fn fail_late(Extension(meter): Extension<Meter>) -> StatusCode {
@@ -99,7 +119,7 @@ async fn free_responses_cost_only_what_the_handler_states() {
         .route("/late", get(fail_late))
         .route("/crash", get(crash))
         .route("/grpc", get(|| async { [("grpc-status", "5")] }))
-        .layer(limits.free(|status| status >= 400));
+        .layer(limits);
     for (path, wanted) in [
         ("/fine", (0, true)),
         ("/missing", (0, false)),

@@ -113,6 +113,9 @@ pub const RETURN_BYTES_MAX: usize = 2_048;
 /// Largest body of a request for a reservation, bytes. The longest names take some 8 KiB if each of their bytes is escaped.
 pub const RESERVATION_BODY_BYTES_MAX: usize = 16 << 10;
 
+/// Most calls in one request to `/v1/reservations/calls`.
+pub const LISTED_CALLS_MAX: usize = 64;
+
 /// The maximum number of fields of an object in such a body. The largest one has 10.
 pub const RESERVATION_FIELDS_MAX: usize = 16;
 

@@ -473,6 +473,7 @@ const GATEWAY_ROUTES: &[(&str, Rule)] = &[
     ("/api/usage/report", only(&[Caller, Observer])),
     ("/api/quota/{tenant}", only(&[Caller, Observer])),
     ("/admin/quota/set", only(&[Operator])),
+    ("/v1/reservations/calls", only(&[Caller])),
     ("/v1/reservations/{id}", only(&[Caller])),
     ("/v1/reservations/{id}/start", only(&[Caller])),
     ("/v1/reservations/{id}/settle", only(&[Caller])),

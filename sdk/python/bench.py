@@ -1,6 +1,6 @@
 """Measures what a reservation costs a program: the time that one caller waits, or the CPU time of a service's middleware.
 
-Start `holdfast dev --no-traffic --port-base 8080 --plan scripts/plans/bench.yaml`, then run this file.
+Start `holdfast dev --no-traffic --port-base 8080 --plan sdk/python/bench.d/plan.yaml`, then run this file.
 """
 
 import argparse
@@ -24,8 +24,7 @@ ROUNDS = 2_000
 SDKS = Path(__file__).resolve().parents[1]
 LIMITERS = ("none", "redis", "holdfast")
 SERVICE_RUNS = 3
-CALLERS = 16
-REQUESTS_PER_CALLER = 300
+REQUESTS = 4_800
 START_S_MAX = 30
 
 Figures = dict[str, dict[str, float]]
@@ -50,18 +49,28 @@ def measure_waits(url: str) -> Figures:
     }
 
 
-async def load_service(port: int) -> float:
-    """The service's CPU time for one request, in ms. An equal load warms it up first."""
-    async with aiohttp.ClientSession(f"http://127.0.0.1:{port}", raise_for_status=True) as session:
+async def load_service(port: int, callers: int, statuses: set[int]) -> dict[str, float]:
+    """The service's CPU time for one request, and the median time that a caller waits. An equal load warms it up first."""
+    async with aiohttp.ClientSession(f"http://127.0.0.1:{port}") as session:
+        waits_ms: list[float] = []
 
-        async def call() -> float:
-            for _ in range(REQUESTS_PER_CALLER):
+        async def call() -> None:
+            for _ in range(REQUESTS // callers):
+                began = time.perf_counter()
                 async with session.get("/") as response:
-                    cpu_s = float(await response.read())
-            return cpu_s
+                    body = await response.text()
+                waits_ms.append((time.perf_counter() - began) * 1000)
+                if response.status not in statuses:
+                    sys.exit(f"the service has answered with status {response.status}: {body}")
 
-        before_s, after_s = [max(await asyncio.gather(*(call() for _ in range(CALLERS)))) for _ in range(2)]
-    return (after_s - before_s) * 1000 / (CALLERS * REQUESTS_PER_CALLER)
+        async def load() -> float:
+            waits_ms.clear()
+            await asyncio.gather(*(call() for _ in range(callers)))
+            async with session.get("/cpu") as response:
+                return float(await response.text())
+
+        before_s, after_s = await load(), await load()
+    return {"cpu_ms": (after_s - before_s) * 1000 / len(waits_ms), "wait_ms": statistics.median(waits_ms)}
 
 
 def wait_for_port(port: int, service: subprocess.Popen[bytes]) -> None:
@@ -75,14 +84,15 @@ def wait_for_port(port: int, service: subprocess.Popen[bytes]) -> None:
     sys.exit("the service has not started; see its messages above")
 
 
-def measure_service(command: list[str], variables: dict[str, str]) -> float:
+def measure_service(command: list[str], variables: dict[str, str], callers: int) -> dict[str, float]:
     """As `load_service`, in a new process. The command takes a port as its last argument."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port: int = free.getsockname()[1]
     with subprocess.Popen([*command, str(port)], env={**os.environ, **variables}) as service:  # noqa: S603
         try:
             wait_for_port(port, service)
-            return asyncio.run(load_service(port))
+            statuses = {200, 429} if variables["SCENE"] == "refused" else {200}
+            return asyncio.run(load_service(port, callers, statuses))
         finally:
             service.terminate()
 
@@ -102,18 +112,21 @@ def prepare_service(framework: str, folder: str) -> list[str]:
     return ["node", shutil.copy(SDKS / "typescript/bench/service.mjs", folder)]
 
 
-def measure_middleware(framework: str, url: str, redis_url: str) -> Figures:
-    """The CPU time of a request behind each limiter, and how much the limiter adds. Medians of alternating runs."""
-    runs_ms: dict[str, list[float]] = {limiter: [] for limiter in LIMITERS}
+def measure_middleware(framework: str, variables: dict[str, str], callers: int) -> Figures:
+    """The figures of a request behind each limiter, and the CPU time that the limiter adds. Medians of alternating runs."""
+    runs: dict[str, list[dict[str, float]]] = {limiter: [] for limiter in LIMITERS}
     with tempfile.TemporaryDirectory() as folder:
         command = prepare_service(framework, folder)
         for run in range(SERVICE_RUNS):
             print(f"run {run + 1} of {SERVICE_RUNS}", file=sys.stderr)
-            for limiter, times in runs_ms.items():
-                variables = {"LIMITER": limiter, "HOLDFAST_URL": url, "REDIS_URL": redis_url}
-                times.append(measure_service(command, variables))
-    cpu_ms = {limiter: statistics.median(times) for limiter, times in runs_ms.items()}
-    return {limiter: {"cpu_ms": ms, "added_ms": ms - cpu_ms["none"]} for limiter, ms in cpu_ms.items()}
+            for limiter, results in runs.items():
+                results.append(measure_service(command, {**variables, "LIMITER": limiter}, callers))
+    medians = {
+        limiter: {name: statistics.median(result[name] for result in results) for name in results[0]}
+        for limiter, results in runs.items()
+    }
+    bare_ms = medians["none"]["cpu_ms"]
+    return {limiter: {**row, "added_ms": row["cpu_ms"] - bare_ms} for limiter, row in medians.items()}
 
 
 def main() -> None:
@@ -126,13 +139,25 @@ def main() -> None:
         help="compare its CPU time with that of two calls to Redis. asgi needs the packages uvicorn and redis, express needs npm",
     )
     parser.add_argument(
-        "--redis", default="redis://127.0.0.1:6379", help="a Redis server; the key `bench` is written"
+        "--redis",
+        default="redis://127.0.0.1:6379",
+        help="a Redis server; keys that begin with `bench:` are written",
+    )
+    parser.add_argument("--callers", type=int, default=16, help="how many call the middleware at once")
+    parser.add_argument(
+        "--scene",
+        choices=["usual", "refused", "labels", "tenants"],
+        default="usual",
+        help="for the middleware: a limit refuses, a request has labels and details, or there are 1 000 tenants",
     )
     parser.add_argument("--json", action="store_true", help="print one JSON object")
     given = parser.parse_args()
     url: str = given.url
+    variables = {"HOLDFAST_URL": url, "REDIS_URL": given.redis, "SCENE": given.scene}
     figures = (
-        measure_middleware(given.middleware, url, given.redis) if given.middleware else measure_waits(url)
+        measure_middleware(given.middleware, variables, given.callers)
+        if given.middleware
+        else measure_waits(url)
     )
     if given.json:
         print(json.dumps(figures))

@@ -28,6 +28,10 @@ use crate::reserve::request::Request;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Used(pub Amounts);
 
+/// What the layers before this one have reserved for a request, by tenant and route.
+#[derive(Clone, Default)]
+struct OuterReservations(Vec<((String, String), MeterReader)>);
+
 type RequestFn = dyn Fn(&request::Parts) -> Option<Request> + Send + Sync;
 type RefusalFn = dyn Fn(&CallError, &request::Parts) -> Option<http::Response<String>> + Send + Sync;
 type UsageFn = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
@@ -37,9 +41,9 @@ type UsageFn = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
 ///
 /// - **The handler** finds a [`Meter`](crate::Meter) in the extensions of its request, which has the tier.
 /// - **Usage** is what the handler tells the `Meter`, what the response has as [`Used`], or what the closure of
-///   [`ReserveLayer::settle_with`] says. Without any of these, the held amounts count as an estimate. That also holds if the service
-///   fails or the caller hangs up. But status 405 and gRPC's `UNIMPLEMENTED` cost only one request, and
-///   [`ReserveLayer::free`] adds more such responses.
+///   [`ReserveLayer::settle_with`] says. Without any of these, the held amounts count as an estimate, also if the caller hangs
+///   up. But a failure of the service, or a status from 400, costs only one request. [`ReserveLayer::free`] changes that.
+/// - **A request has one reservation** for a tenant and a route, also if it passes several layers. The outer one decides.
 /// - **Work that goes on** after the response keeps the hold for as long as it has a `Meter`.
 /// - **Responses** get the quota headers of the gateway, unless they have them.
 /// - **Refused** requests get 429 with the headers and the `application/problem+json` of the gateway, and the inner service does
@@ -87,7 +91,7 @@ impl ReserveLayer {
             source,
             make_request,
             measure: Arc::new(used),
-            free: FreeResponses::new(|_| false),
+            free: FreeResponses::new(|status| status >= 400),
             write_refusal: Arc::new(|_, _| None),
         }
     }
@@ -102,8 +106,8 @@ impl ReserveLayer {
         self
     }
 
-    /// Says which responses cost nothing unless the handler states a usage: `free(|status| status >= 400)`. They still count
-    /// as one request, so rates hold.
+    /// Says which responses cost nothing unless the handler states a usage. By default, those with a status from 400.
+    /// They still count as one request, so rates hold. Status 405 and gRPC's `UNIMPLEMENTED` are always free.
     ///
     /// An error or panic of the service counts as status 500, and a gRPC error before the first message as its usual HTTP
     /// status. A caller that hangs up before the response pays the held amounts.
@@ -136,10 +140,19 @@ impl ReserveLayer {
     ) -> Result<(http::Request<B>, Option<RunningRequest>), http::Response<String>> {
         let (mut head, body) = request.into_parts();
         let Some(to_reserve) = (self.make_request)(&head) else {
-            head.extensions.insert(MeterReader::new(Terms::default(), None).new_meter());
+            head.extensions.get_or_insert_with(|| MeterReader::new(Terms::default(), None).new_meter());
             return Ok((http::Request::from_parts(head, body), None));
         };
+        let payer = (to_reserve.tenant.clone(), to_reserve.route.clone());
+        let OuterReservations(outer) = head.extensions.get_or_insert_default();
+        if let Some(meter) =
+            outer.iter().find(|(other, _)| *other == payer).map(|(_, reader)| reader.new_meter())
+        {
+            head.extensions.insert(meter);
+            return Ok((http::Request::from_parts(head, body), None));
+        }
         let running = self.source.admit(to_reserve).await.map_err(|error| self.refuse(&error, &head))?;
+        head.extensions.get_or_insert_default::<OuterReservations>().0.push((payer, running.reader.clone()));
         head.extensions.insert(running.reader.new_meter());
         Ok((http::Request::from_parts(head, body), Some(running)))
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use holdfast_proto::ledger::command::{Report, Request};
 
 use super::UsageToBook;
+use crate::core::wallet::take_unheld;
 use crate::{Amounts, CallError, Client, ReservationId, Unit, v1};
 
 /// How often a report is sent while the ledger does not decide it, and the pause in between.
@@ -21,17 +22,10 @@ pub(crate) struct UnheldUsage {
 impl UnheldUsage {
     /// Takes these units out of `usage`. `None` if none of them was used.
     pub(crate) fn split_off(usage: &mut UsageToBook, held: &Amounts) -> Option<UnheldUsage> {
-        let mut used = Amounts::NONE;
-        for unit in [Unit::Tokens, Unit::Micros].into_iter().filter(|unit| held.get(*unit).is_none()) {
-            used.set(unit, usage.end.actual.get(unit).filter(|amount| *amount > 0));
-            usage.end.actual.set(unit, None);
-        }
-        if used.is_empty() {
-            return None;
-        }
+        let used = take_unheld(held, &mut usage.end.actual)?;
         let has_tokens = used.get(Unit::Tokens).is_some();
         let details = if has_tokens { std::mem::take(&mut usage.details) } else { Default::default() };
-        Some(UnheldUsage { used: used.with(Unit::Requests, 0), details })
+        Some(UnheldUsage { used, details })
     }
 
     /// Books it without a journal. `client` has the labels of `request`.

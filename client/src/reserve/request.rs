@@ -16,9 +16,9 @@ use super::keys::RequestKey;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
     id: Option<ReservationId>,
-    tenant: String,
+    pub(crate) tenant: String,
     user: Option<String>,
-    route: String,
+    pub(crate) route: String,
     model: Option<String>,
     region: Option<String>,
     amounts: Amounts,

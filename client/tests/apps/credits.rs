@@ -87,9 +87,7 @@ async fn main() {
     let nodes = Client::builder([node]).token(std::env::var("HOLDFAST_API_KEY").unwrap());
     let options = LimiterOptions::new(format!("axum-{port}"), format!("axum-{port}.data"));
     let limiter = Limiter::open(nodes, options).await.unwrap();
-    let paid = ReserveLayer::with_limiter(&limiter, make_request)
-        .free(|status| status >= 400)
-        .refusal(write_refusal);
+    let paid = ReserveLayer::with_limiter(&limiter, make_request).refusal(write_refusal);
     let router = Router::new()
         .route("/work/{way}", get(work).layer(paid.streaming()))
         .layer(middleware::from_fn(look_up_key));

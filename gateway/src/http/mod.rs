@@ -3,8 +3,9 @@
 mod access;
 mod connection;
 mod cors;
+pub(crate) mod idempotency_key;
 mod listener;
-mod request_id;
+pub(crate) mod request_id;
 mod router;
 
 pub(crate) use listener::Listener;

@@ -12,7 +12,7 @@ const OF_SDKS: [HeaderName; 2] =
     [HeaderName::from_static("x-request-id"), HeaderName::from_static("request-id")];
 
 /// The id is that of the reservation, if the response names one.
-pub(super) fn add(response: &mut Response) {
+pub(crate) fn add(response: &mut Response) {
     let status = response.status();
     let headers = response.headers_mut();
     let new = || HeaderValue::try_from(ReservationId::from_parts(unix_ms(), rand::random()).to_string()).ok();

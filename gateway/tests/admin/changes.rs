@@ -204,7 +204,9 @@ async fn a_write_with_an_idempotency_key_counts_once() {
     let mut grant = json!({"subject": ada(), "grant": 5_000, "reason": "paid"});
     let first = with(200, &post("/adjustments", "pi_1", &grant).await)["booked_revision"].clone();
     grant["reason"] = "the notice came again".into();
-    assert_eq!(with(200, &post("/adjustments", "pi_1", &grant).await)["booked_revision"], first);
+    for key in ["pi_1", "\"pi_1\""] {
+        assert_eq!(with(200, &post("/adjustments", key, &grant).await)["booked_revision"], first);
+    }
     grant["key"] = "pi_1".into();
     assert_eq!(
         company.ask(200, OPERATOR, "POST /adjustments", grant.clone()).await["booked_revision"],
@@ -212,7 +214,7 @@ async fn a_write_with_an_idempotency_key_counts_once() {
     );
     with(400, &post("/adjustments", "pi_2", &grant).await);
     grant["grant"] = 9_000.into();
-    with(409, &post("/adjustments", "pi_1", &grant).await);
+    assert_eq!(with(422, &post("/adjustments", "pi_1", &grant).await)["code"], "idempotency_key_reused");
     assert_eq!(read_balance().await["limit"], before + 5_000);
 
     let path = format!("/usage/requests/{}/reverse", company.spend("acme", "ada", 10, 700).await);

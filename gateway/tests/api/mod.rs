@@ -3,6 +3,7 @@
 mod console;
 mod console_types;
 mod ladder;
+mod lists;
 pub mod on_shards;
 mod outages;
 pub mod reservations;

@@ -72,8 +72,6 @@ async fn a_reservation_begins_on_a_shard_and_moves_to_the_ledger() {
     assert_eq!(with(200, &reserve(&entry, "acme", ended, started()).await), first, "a repetition");
     let other_content = json!({"route": "chat", "amounts": {"tokens": 11}, "start": {}});
     assert_eq!(refusal(&reserve(&entry, "acme", ended, other_content).await), refused(409, "CONFLICT"));
-    let unit = post(&entry, "acme", ended, "settle", json!({"used": {"micros": 1}})).await;
-    assert_eq!(refusal(&unit), refused(400, "INVALID"));
     for _ in 0..2 {
         let settled = with(200, &post(&entry, "acme", ended, "settle", json!({"used": {"tokens": 7}})).await);
         schemas.check("Receipt", &settled);

@@ -113,3 +113,63 @@ async fn a_reservation_on_a_shard_can_be_settled_at_another_gateway() {
     until_nothing_waits(&other).await;
     assert_eq!(world.used("acme", "tokens").await, before + 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn units_that_were_not_held_are_booked_once_with_and_without_the_ledger() {
+    let mut world = World::new(&plan("", TOKENS)).await;
+    let (first, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
+    let hasty = world.gateway("c", cut_off_soon).await;
+    let [live, late] = [(); 2].map(|()| new_id(&world));
+    for id in [live, late] {
+        with(
+            200,
+            &reserve(
+                &first,
+                "acme/ada",
+                id,
+                json!({"route": "chat", "amounts": {"requests": 1}, "start": {}}),
+            )
+            .await,
+        );
+    }
+    for (step, body) in [
+        ("settle", json!({"used": {"tokens": 30}, "estimated": true})),
+        ("correct", json!({"used": {"tokens": 4}})),
+    ] {
+        for gateway in [&first, &first, &other] {
+            with(200, &post(gateway, "acme/ada", live, step, body.clone()).await);
+        }
+    }
+    assert_eq!(world.used("acme", "tokens").await, 34);
+
+    world.cluster.stop(0);
+    assert!(is_kept(&hasty, "acme/ada", late, 500).await);
+    drop(hasty);
+    world.cluster.start(0);
+    until_nothing_waits(&world.gateway("c", |_| {}).await).await;
+    assert_eq!(world.used("acme", "tokens").await, 534);
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn units_that_a_shard_has_not_held_are_booked_once() {
+    let mut world = World::new(&plan(ROUTE, &format!("{POOL}{TOKENS}"))).await;
+    let gateway = world.gateway("a", cut_off_soon).await;
+    let before = warm(&world, &gateway).await * 10;
+    world.cluster.stop(0);
+    let id = eventually("a shard admits it", async || {
+        let id = new_id(&world);
+        (reserve(&gateway, "acme", id, json!({"route": "chat", "amounts": {"requests": 1}, "start": {}}))
+            .await
+            .status
+            == 200)
+            .then_some(id)
+    })
+    .await;
+    for _ in 0..2 {
+        with(200, &post(&gateway, "acme", id, "settle", json!({"used": {"tokens": 500}})).await);
+    }
+    world.cluster.start(0);
+    eventually("no report waits", async || uses(&gateway, "waiting_reports", 0).await.then_some(())).await;
+    assert_eq!(world.used("acme", "tokens").await, before + 500);
+}

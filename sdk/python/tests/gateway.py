@@ -3,6 +3,7 @@
 import json
 import threading
 import time
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, NamedTuple
 
@@ -32,6 +33,8 @@ class Gateway:
         """What the next requests get. If `repeats` is set, the last one stays."""
         self.repeats = False
         self.got: list[Got] = []
+        self.lists: list[int] = []
+        """The number of calls in each list."""
         self.receipts: dict[str, Document] = {}
         self.over = threading.Event()
         self.lock = threading.Lock()
@@ -146,21 +149,49 @@ class _Handler(BaseHTTPRequestHandler):
     def handle_any(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
         document = json.loads(body or b"{}")
-        parts = self.path.partition("?")[0].strip("/").split("/")
+        if self.path == "/v1/reservations/calls":
+            self.answer_list(document)
+        else:
+            self.give(self.find_answer(self.command, self.path, document))
+
+    def answer_list(self, calls: list[Document]) -> None:
+        self.played.lists.append(len(calls))
+        self.send_response(200)
+        self.send_header("Connection", "close")
+        self.end_headers()
+
+        def answer_call(index: int, call: Document) -> None:
+            answer = self.find_answer(call["method"], call["path"], call["body"] or {})
+            if answer.get("late"):
+                self.played.over.wait()
+            elif not answer.get("lost"):
+                headers = {name.lower(): value for name, value in answer.get("headers", {}).items()}
+                line = {"index": index, "status": 200, **answer, "headers": headers}
+                with suppress(OSError):
+                    self.wfile.write(json.dumps(line).encode() + b"\n")
+
+        threads = [threading.Thread(target=answer_call, args=call, daemon=True) for call in enumerate(calls)]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+
+    def find_answer(self, method: str, path: str, document: Document) -> Document:
+        parts = path.partition("?")[0].strip("/").split("/")
         if parts == ["v1", "usage"]:
             step, id = "report", document["id"]
         elif parts[0] != "v1":
             step, id = "get", parts[-1]
         else:
             id = parts[2]
-            step = parts[3] if len(parts) > 3 else {"PUT": "reserve", "GET": "get"}[self.command]
+            step = parts[3] if len(parts) > 3 else {"PUT": "reserve", "GET": "get"}[method]
         got = Got(step, id, document, {name.lower(): value for name, value in self.headers.items()})
         answer = self.played.next_answer(got)
         if answer is None:
             answer = self.played.decide(got)
         elif isinstance(answer.get("body"), dict) and answer.get("status", 200) == 200:
             answer = {**answer, "body": {**receipt(id, "STARTED", {"requests": 1}), **answer["body"]}}
-        self.give(answer)
+        return answer
 
     do_GET = do_PUT = do_POST = handle_any  # noqa: N815
 

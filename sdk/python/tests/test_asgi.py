@@ -226,5 +226,14 @@ def test_a_free_response_costs_one_request(gateway: Gateway, script: str, cost: 
         with suppress(OSError, asyncio.CancelledError):
             await app({"type": "http", "headers": [(b"x-tenant", b"acme")]}, receive, send)
 
-    run(gateway, app, work, amounts=tokens, free=lambda status: status >= 400)
+    run(gateway, app, work, amounts=tokens)
     assert (gateway.used("tokens"), gateway.used("requests")) == (cost, 1)
+
+
+def test_a_request_that_passes_the_middleware_twice_has_one_reservation(gateway: Gateway) -> None:
+    async def app(scope: Scope, receive: Receive, send: Send) -> None:
+        scope["state"]["holdfast"].use(units=8)
+        await send({"type": "http.response.start", "status": 200})
+
+    run(gateway, Limits(app, tenant=tenant, client=holdfast.AsyncClient(gateway.url)), ask, amounts=tokens)
+    assert (gateway.steps, gateway.used("tokens")) == (["reserve", "settle"], 8)

@@ -2,11 +2,10 @@
 
 import asyncio
 import os
-from typing import Any
 
 import pytest
 from conftest import until
-from gateway import BUSY, Document, Gateway, Got, in_line, refusal
+from gateway import Document, Gateway, Got, in_line, refusal
 from test_asgi import ask, run, stream
 
 import holdfast
@@ -34,7 +33,9 @@ def test_a_forked_process_has_its_own_connections_and_jobs(gateway: Gateway) -> 
         if child == 0:
             is_apart = False
             try:
-                is_apart = client._process.http is not of_parent.http and not client._process.background._jobs
+                is_apart = (
+                    client._process.sender is not of_parent.sender and not client._process.background._jobs
+                )
                 client.reserve("child", "http").settle()
             finally:
                 os._exit(0 if is_apart else 1)
@@ -123,18 +124,14 @@ def test_requests_in_line_leave_connections_to_others(gateway: Gateway) -> None:
     asyncio.run(work())
 
 
-@pytest.mark.parametrize("failures", [[], [None, BUSY], [None, {"lost": True}]])
-def test_usage_without_a_hold_is_reported_once(gateway: Gateway, failures: list[Any]) -> None:
+def test_usage_without_a_hold_is_in_the_settlement(gateway: Gateway) -> None:
     with holdfast.Client(gateway.url) as client:
         reservation = client.reserve(7, "http", user=8, units=0, micros=1.5)
-        assert gateway.got[0].document["amounts"] == {"micros": 2}
-        gateway.answers = list(failures)
-        for _ in range(2):
-            reservation.settle(units=5, micros=1, details={"model": "large"})
-        assert reservation.used_units == 5
-    assert [gateway.used(unit) for unit in ("requests", "tokens", "micros")] == [1, 5, 1]
-    report = next(got.document for got in gateway.got if got.step == "report")
-    assert (report["tenant"], report["user"], report["details"]) == ("7", "8", {"model": "large"})
+        reservation.settle(units=5, micros=1, estimated=True)
+        reservation.correct(units=7, micros=2)
+    reserve, settle, correct = (got.document for got in gateway.got)
+    assert (reserve["amounts"], settle["used"]) == ({"micros": 2}, {"tokens": 5, "micros": 1})
+    assert correct["used"] == {"tokens": 2, "micros": 2}
 
 
 def test_a_settlement_that_is_refused_still_frees_the_slot(gateway: Gateway) -> None:

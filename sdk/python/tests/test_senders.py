@@ -1,14 +1,14 @@
-"""The asynchronous client sends with aiohttp, or with httpx if a program needs that."""
+"""How calls reach a gateway."""
 
 import asyncio
 import socket
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
-import httpx
 import pytest
-from gateway import Gateway
+from gateway import Document, Gateway, Got, refusal
 
 import holdfast
 
@@ -20,14 +20,64 @@ async def report(client: holdfast.AsyncClient) -> None:
         await client.report("acme", "http", tokens=1)
 
 
-def test_options_still_go_to_httpx(gateway: Gateway) -> None:
-    seen: list[str] = []
+def test_a_client_works_again_after_close(gateway: Gateway) -> None:
+    async def report_twice() -> None:
+        client = holdfast.AsyncClient(gateway.url, headers={"X-Zone": "a"})
+        for _ in range(2):
+            await report(client)
 
-    async def note(request: httpx.Request) -> None:
-        seen.append(request.url.path)
+    asyncio.run(report_twice())
+    client = holdfast.Client(gateway.url, headers={"X-Zone": "a"})
+    for _ in range(2):
+        with client:
+            client.report("acme", "http", tokens=1)
+    assert [got.headers["x-zone"] for got in gateway.got] == ["a"] * 4
+    assert gateway.lists == []
 
-    asyncio.run(report(holdfast.AsyncClient(gateway.url, event_hooks={"request": [note]})))
-    assert seen == ["/v1/usage"]
+
+def test_a_host_name_is_found_while_the_loop_has_no_free_thread(gateway: Gateway) -> None:
+    async def report_beside_a_job() -> None:
+        loop = asyncio.get_running_loop()
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        job = loop.run_in_executor(None, gateway.over.wait)
+        try:
+            await report(holdfast.AsyncClient(gateway.url.replace("127.0.0.1", "localhost")))
+        finally:
+            gateway.over.set()
+            await job
+
+    asyncio.run(report_beside_a_job())
+    assert gateway.steps == ["report"]
+
+
+def test_a_range_of_addresses_in_no_proxy_does_no_harm(
+    gateway: Gateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("no_proxy", "fd00::/8,127.0.0.1")
+    with holdfast.Client(gateway.url) as client:
+        client.report("acme", "http", tokens=1)
+    assert gateway.steps == ["report"]
+
+
+def test_calls_that_are_ready_together_travel_together(gateway: Gateway) -> None:
+    answers = {"slow": {"late": True}, "poor": refusal(429, "REJECTED")}
+
+    def answer(got: Got) -> Document | None:
+        return answers.get(got.document.get("tenant", ""))
+
+    async def reserve_all() -> None:
+        client = holdfast.AsyncClient(gateway.url, deadline=PATIENCE_S)
+        tenants = ("cancelled", "slow", "poor", "usual")
+        cancelled, slow, poor, usual = (asyncio.ensure_future(client.reserve(it, "http")) for it in tenants)
+        await asyncio.sleep(0)
+        cancelled.cancel()
+        assert (await usual).state == "STARTED"
+        with pytest.raises(holdfast.Rejected):
+            await poor
+        assert (slow.done(), gateway.lists[0]) == (False, 4)
+
+    gateway.next_answer = answer  # type: ignore[method-assign]
+    asyncio.run(reserve_all())
 
 
 @pytest.mark.parametrize("variable", ["http_proxy", "ALL_PROXY"])

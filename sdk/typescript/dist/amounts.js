@@ -49,6 +49,8 @@ export function numbersDocument(field, amounts, { roundsUp = false } = {}) {
 }
 /** Parses an answer. A large number has its exact text beside it, under `NAME_str`; it becomes a bigint. */
 export function parseExact(text) {
+    if (!text.includes('_str"'))
+        return JSON.parse(text);
     return JSON.parse(text, (_name, value) => {
         if (typeof value !== "object" || value === null || Array.isArray(value))
             return value;

@@ -53,7 +53,7 @@ export class Breaker {
             else if (kind === "probe")
                 this.#lastFailureAt = now;
         }
-        else if (kind !== "probe" && [200, 429].includes(answer.status) && !answer.headers.has("x-holdfast-shard")) {
+        else if (kind !== "probe" && [200, 429].includes(answer.status) && !("x-holdfast-shard" in answer.headers)) {
             this.#close();
         }
     }

@@ -1,4 +1,5 @@
-import { type Answer, type Http, type Request } from "./http.js";
+import { type Http, type Request } from "./http.js";
+import type { Answer } from "./transport.js";
 import { type Wait } from "./wait.js";
 export declare function hasEnded(state: unknown): boolean;
 /** How long a call may take. */

@@ -119,7 +119,7 @@ function factsOf(id, { kind, answer }) {
         httpStatus: answer.status,
         retryAfterMs: retryAfterMs(answer),
         problem: answer.document,
-        headers: answer.headers,
+        headers: new Headers(answer.headers),
     };
 }
 function pause(failures) {

@@ -11,7 +11,7 @@ export interface ClientOptions {
     headers?: Record<string, string>;
     /** How long a call may take, retries included: 15 000 ms unless set. One attempt takes at most 40 % of it. */
     deadlineMs?: number;
-    /** Used instead of the global `fetch`. */
+    /** Sends each request. Without it, Node.js uses `node:http` and joins calls, and other runtimes use their `fetch`. */
     fetch?: typeof fetch;
     /** Gets problems that no call can report, such as a reservation that could not be ended, or an outage. `console.warn` unless set. */
     warn?: (message: string, error: unknown) => void;

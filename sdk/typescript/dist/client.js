@@ -4,12 +4,14 @@ import { Background, unref } from "./background.js";
 import { Breaker, PROBE, PROBE_PAUSE_MS } from "./breaker.js";
 import { Deadline, hasEnded, submit } from "./call.js";
 import { Clock } from "./clock.js";
-import { HoldfastError, Invalid, isUndecided, Unknown } from "./errors.js";
+import { HoldfastError, Invalid, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { attempt } from "./http.js";
+import { sendAlone, sendJoined } from "./joining.js";
 import { labelsDocument } from "./labels.js";
 import { Reservation, startOf } from "./reservation.js";
 import { decodeBalance, encodeName, encodeTenant } from "./tenants.js";
+import { makeFetchTransport, makeNodeTransport } from "./transport.js";
 import { isUlid } from "./ulid.js";
 import { detailsDocument, queryOf } from "./usage.js";
 import { checkedWaitMs, OUTAGE_PAUSE_MS, Wait } from "./wait.js";
@@ -35,8 +37,9 @@ export class Client {
             throw new Invalid("the key has characters that no key has; copy it again");
         if (key)
             headers.set("authorization", `Bearer ${key}`);
-        // Some runtimes refuse to call `fetch` as a method of another object.
-        const send = options.fetch ?? globalThis.fetch;
+        const plainHeaders = Object.fromEntries(headers);
+        const ofNode = options.fetch ? undefined : makeNodeTransport(plainHeaders);
+        const send = ofNode ? sendJoined(ofNode) : sendAlone(makeFetchTransport(plainHeaders, options.fetch ?? globalThis.fetch));
         const given = url ?? (variable("HOLDFAST_URL") || "http://127.0.0.1:8080");
         const [first = "", ...others] = (Array.isArray(given) ? given : String(given).split(",")).map((one) => one.trim()).filter(Boolean);
         const gateways = new Gateways(baseOf(first), ...others.map(baseOf));
@@ -46,7 +49,7 @@ export class Client {
         }
         this.warn = options.warn ?? ((message, error) => console.warn(`holdfast: ${message}`, error ?? ""));
         const breaker = new Breaker(gateways.count, this.#deadlineMs, this.warn);
-        this.#http = { gateways, breaker, headers, fetch: (...request) => send(...request) };
+        this.#http = { gateways, breaker, send };
         this.background = new Background(this.warn);
     }
     async reserve(tenant, route, amounts, optionsOrWork = {}, work) {
@@ -84,32 +87,11 @@ export class Client {
         const document = { ...subjectOf(tenant, route, options), used: usageDocument(used), details: detailsDocument(options.details) };
         return this.#report(document, options.id);
     }
-    /** Books the usage of units that a reservation has not held. Without an outcome, the client goes on in the background. @internal */
-    async reportUnheld(reservation, subject, used, details) {
-        if (!this.#hasWarnedOfUnheld) {
-            this.#hasWarnedOfUnheld = true;
+    /** Warns once. @internal */
+    warnOfUnheld() {
+        if (!this.#hasWarnedOfUnheld)
             this.warn("usage is booked without a hold, so a limit refuses only after it is overspent", undefined);
-        }
-        const document = { ...subject, used: { ...used, requests: 0 }, details };
-        let keptId;
-        const report = async () => {
-            try {
-                return await this.#report(document, keptId);
-            }
-            catch (error) {
-                if (error instanceof Unknown)
-                    keptId = error.id;
-                if (isUndecided(error) || document.details === undefined)
-                    throw error;
-                this.warn(`the reservation ${reservation.id} is booked without its details`, error);
-                document.details = undefined;
-                return report();
-            }
-        };
-        if (reservation.receipt.journaled)
-            this.background.endLater(reservation.id, report);
-        else
-            await this.background.end(reservation.id, report);
+        this.#hasWarnedOfUnheld = true;
     }
     /** A page of the usage record. A key of a tenant or a user reads only its own rows. */
     async usageRows(query = {}) {
@@ -255,7 +237,7 @@ export class Client {
                     receipt = await this.change(receipt.id, "start", startOf({ ...options, operation: options.operation ?? id }));
                     isRepeated = false;
                 }
-                const reservation = new Reservation(this, receipt, isRepeated, subject);
+                const reservation = new Reservation(this, receipt, isRepeated);
                 if (!isRepeated)
                     reservation.keep();
                 return reservation;

@@ -23,14 +23,13 @@ export interface BudgetOptions<Req, Res> {
      */
     used?: (req: Req, res: Res) => Maybe<StatedAmounts | undefined>;
     /**
-     * Which responses cost only one request, unless a usage is stated: `(status) => status >= 400`. The status that was sent decides,
-     * also if the response breaks off.
+     * Which responses cost only one request, unless a usage is stated. By default those with a status from 400. The status that was
+     * sent decides, also if the response breaks off.
      */
     free?: (status: number) => boolean;
     /**
-     * How long a handler keeps its slot if its caller hangs up. Then an estimate is booked. If the handler ends a
-     * broken response later, `used` is called again to correct it. By default a minute with `free`. Without both options, a hang-up
-     * settles at once.
+     * How long a handler keeps its slot at most if its caller hangs up: 10 minutes unless set. Then an estimate is booked. If the
+     * handler ends the response later, `used` is called again to correct it.
      */
     handlerWaitMs?: number | undefined;
     /** True: requests pass uncounted while the ledger cannot be reached. Otherwise they are refused with 503. */

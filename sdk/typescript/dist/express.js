@@ -1,15 +1,17 @@
 import { TIMER_MAX_MS, unref } from "./background.js";
 import { Invalid, isForCaller, isUndecided, mayFailOpen, Rejected } from "./errors.js";
+import { Handlers } from "./handlers.js";
 import { hasLeft, onClose, waitForEnd, waitForPipe, waitForQuiet } from "./hang-ups.js";
 import { checkedWaitMs } from "./wait.js";
 /** Headers of the gateway that the caller gets. */
 const PASSED_ON = /^(retry-after|ratelimit|ratelimit-policy|x-should-retry|x-(quota|ratelimit|holdfast)-.*)$/;
-/** Express does not tell whether a handler still runs, and a handler may never end a closed response. */
-const HANDLER_WAIT_MS = 60_000;
-const reservations = new WeakMap();
+/** A handler may wait for ever for a closed response, or never end it. */
+const HANDLER_WAIT_MS = 10 * 60_000;
+const admissions = new WeakMap();
+const isError = (status) => status >= 400;
 /** The reservation of a request, for handlers that settle it by themselves. Undefined if the request passed uncounted. */
 export function reservationOf(req) {
-    return reservations.get(req);
+    return admissions.get(req)?.reservation;
 }
 /**
  * Middleware for Express: reserves before the next handler, and settles after the response. The response gets the quota
@@ -18,29 +20,31 @@ export function reservationOf(req) {
 export function budget(client, options) {
     const waitMs = checkedWaitMs(options.waitMs);
     const handlerWaitMs = checkedWaitMs(options.handlerWaitMs ?? HANDLER_WAIT_MS, "handlerWaitMs");
-    // Other programs may rely on a hang-up to free the slot.
-    const followsHandler = options.free !== undefined || options.handlerWaitMs !== undefined;
-    return async (req, res, next) => {
+    return async function middleware(req, res, next) {
         // The caller may have left during an earlier middleware. Its request then runs, as it would without this one, but does not wait.
         const hadLeft = hasLeft(req, res);
         const abort = waitMs > 0 && !hadLeft ? new AbortController() : undefined;
         const piped = waitForPipe(res);
-        let reservation;
+        let finishOnce;
         let isClosed = false;
-        const finish = async (held) => {
+        const finish = async (admitted, handlers) => {
+            const { reservation: held } = admitted;
+            const latest = () => admitted.options;
             // Read at once: a handler may still respond after its caller has left.
             const status = res.headersSent ? res.statusCode : undefined;
             const settle = async () => {
-                await reportUsage(client, held, options, req, res, status, (used) => held.settle(used));
+                await reportUsage(client, held, latest(), req, res, status, (used) => held.settle(used));
                 await held.end();
             };
-            if (!(followsHandler || hadLeft) || res.writableEnded || held.isEnding)
+            if (res.writableEnded || held.isEnding)
                 return settle();
             const ended = waitForEnd(res);
-            const quiet = waitForQuiet(res, status === undefined ? piped : Promise.resolve());
+            // The handlers of a request whose caller had left begin only after this turn.
+            const returned = Promise.resolve().then(() => handlers.waitForReturn());
+            const quiet = returned.then((hasReturned) => waitForQuiet(res, hasReturned || status !== undefined ? Promise.resolve() : piped));
             if (await endsWithin(handlerWaitMs, ended, quiet))
                 return settle();
-            await reportUsage(client, held, options, req, res, status, (used) => held.settleProvisionally(used));
+            await reportUsage(client, held, latest(), req, res, status, (used) => held.settleProvisionally(used));
             await held.settleProvisionally();
             void ended.then(() => client.background.run(settle()));
         };
@@ -48,10 +52,10 @@ export function budget(client, options) {
             onClose(req, res, () => {
                 isClosed = true;
                 abort?.abort();
-                if (reservation)
-                    client.background.run(finish(reservation));
+                finishOnce?.();
             });
         }
+        let admitted;
         try {
             const [tenant, route, user, labels, amounts] = await Promise.all([
                 options.tenant(req),
@@ -60,8 +64,15 @@ export function budget(client, options) {
                 options.labels?.(req),
                 options.amounts?.(req),
             ]);
+            // A request may pass a router's middleware and then its route's. It has one reservation.
+            const earlier = admissions.get(req);
+            if (earlier?.tenant === tenant && earlier.route === route) {
+                earlier.options = { ...earlier.options, ...options };
+                return next();
+            }
             const wait = abort && { waitMs, signal: abort.signal };
-            reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, isUrgent: true, ...wait });
+            const reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, isUrgent: true, ...wait });
+            admitted = { reservation, tenant, route, options };
         }
         catch (error) {
             if (abort?.signal.aborted && error === abort.signal.reason)
@@ -79,19 +90,22 @@ export function budget(client, options) {
             }
             return;
         }
+        const { reservation } = admitted;
         if (isClosed) {
             // The caller has gone, so the handler does not run.
             const { id } = reservation.detach();
             client.background.endLater(id, () => client.cancel(id));
             return;
         }
-        reservations.set(req, reservation);
+        admissions.set(req, admitted);
+        const handlers = Handlers.of(req, middleware);
+        finishOnce = () => client.background.run(finish(admitted, handlers));
         const headers = { "x-quota-tier": reservation.tier, ...reservation.receipt.headers };
         if (!res.headersSent)
             for (const [name, value] of Object.entries(headers))
                 res.setHeader(name, value);
         if (hadLeft)
-            client.background.run(finish(reservation));
+            finishOnce();
         next();
     };
 }
@@ -110,7 +124,7 @@ function endsWithin(ms, ended, quiet) {
 /** Books the stated usage, or else one request for a free status. `status` is undefined if none was sent. */
 async function reportUsage(client, reservation, options, req, res, status, book) {
     const stated = () => options.used?.(req, res);
-    const waived = () => (status !== undefined && options.free?.(status) ? { requests: 1 } : undefined);
+    const waived = () => (status !== undefined && (options.free ?? isError)(status) ? { requests: 1 } : undefined);
     // If the handler has failed, `used` may fail too. The response is free all the same.
     for (const findUsage of [stated, waived]) {
         try {

@@ -29,7 +29,7 @@ export class Gateways {
         const home = this.#homes.get(id);
         if (answer?.status === 200) {
             this.#homes.delete(id);
-            if (answer.headers.has("x-holdfast-shard"))
+            if ("x-holdfast-shard" in answer.headers)
                 this.#homes.set(id, { url, isAway: false });
             if (this.#homes.size > HOMES_MAX)
                 this.#homes.delete(this.#homes.keys().next().value ?? id);

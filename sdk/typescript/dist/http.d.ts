@@ -1,11 +1,12 @@
 import type { Breaker } from "./breaker.js";
 import type { Gateways } from "./gateways.js";
+import type { Sender } from "./joining.js";
+import type { Answer } from "./transport.js";
 /** Where and how requests are sent. */
 export interface Http {
     gateways: Gateways;
     breaker: Breaker;
-    headers: Headers;
-    fetch: typeof fetch;
+    send: Sender;
 }
 export interface Request {
     /** A `reserve` that is refused gives up its id first if an earlier attempt has no answer. A `read` or `probe` has no effect. */
@@ -20,12 +21,6 @@ export interface Request {
     answerHas?: string;
     /** Members by which an answer belongs to this request, if it does not have its `id`. */
     subject?: Record<string, string | undefined> | undefined;
-}
-/** An answer of the gateway. */
-export interface Answer {
-    status: number;
-    document: Record<string, unknown>;
-    headers: Headers;
 }
 /** What one attempt came to. */
 export type Reply = {

@@ -1,4 +1,3 @@
-import { parseExact } from "./amounts.js";
 /** Sends a request once. */
 export async function attempt(http, request, timeoutMs) {
     const url = http.gateways.choose(request.id);
@@ -19,25 +18,10 @@ function isAnswerTo({ id, answerHas, subject }, document) {
     return Object.entries(subject ?? {}).every(([name, value]) => value === undefined || !(name in document) || document[name] === value);
 }
 async function send(http, url, request, timeoutMs) {
-    let status, headers, text;
-    try {
-        const response = await http.fetch(url + request.path, {
-            method: request.method,
-            headers: http.headers,
-            body: request.body ?? null,
-            // A redirected request could take the credential to another server.
-            redirect: "manual",
-            signal: AbortSignal.timeout(Math.ceil(timeoutMs)),
-        });
-        ({ status, headers } = response);
-        text = await response.text();
-    }
-    catch (error) {
-        const { cause = error } = Object(error);
-        const why = `no answer from ${url}: ${cause instanceof Error ? cause.message || cause.name : String(cause)}`;
-        return { kind: wasNotSent(cause) ? "none" : "lost", why };
-    }
-    const answer = { status, document: objectOf(text), headers };
+    const answer = await http.send({ method: request.method, base: url, path: request.path, body: request.body, timeoutMs });
+    if ("why" in answer)
+        return { kind: answer.wasSent ? "lost" : "none", why: answer.why };
+    const { status } = answer;
     if (status >= 200 && status < 300) {
         if (isAnswerTo(request, answer.document))
             return { kind: "done", answer };
@@ -56,8 +40,8 @@ export function retryAfterMs({ document, headers }) {
     const ms = document["retry_after_ms"];
     if (typeof ms === "number")
         return ms;
-    const header = headers.get("retry-after");
-    if (header === null)
+    const header = headers["retry-after"];
+    if (header === undefined)
         return undefined;
     const waitMs = /^\d+$/.test(header) ? Number(header) * 1000 : Date.parse(header) - Date.now();
     return Number.isNaN(waitMs) ? undefined : Math.max(waitMs, 0);
@@ -78,26 +62,4 @@ function kindOf(answer) {
     if (answer.status >= 500 || [408, 425, 429].includes(answer.status))
         return effect === "none" ? "none" : "lost";
     return "refused";
-}
-/** The JSON object of an answer. Proxies send other texts, and some answers are cut off. */
-function objectOf(text) {
-    try {
-        return Object(parseExact(text));
-    }
-    catch {
-        return {};
-    }
-}
-/** Whether there was no connection, so that nothing was sent. */
-function wasNotSent(cause) {
-    if (cause instanceof AggregateError)
-        return cause.errors.every(wasNotSent);
-    const { syscall, code, message } = Object(cause);
-    return (syscall === "connect" ||
-        syscall === "getaddrinfo" ||
-        code === "UND_ERR_CONNECT_TIMEOUT" ||
-        // `fetch` does not use some ports.
-        message === "bad port" ||
-        // Deno.
-        String(message).includes("client error (Connect)"));
 }

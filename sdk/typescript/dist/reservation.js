@@ -13,10 +13,10 @@ export class Reservation {
     /** Whether an earlier request with the same idempotency key made the reservation. Then the client does not end it by itself. */
     isRepeated;
     #client;
-    /** What a report needs. Undefined if another client has reserved. */
-    #subject;
-    /** The usage of units that are not held, as far as it was reported. */
-    #reported = {};
+    /** The settled usage of units that are not held. The gateway books it as a report, which no receipt shows. */
+    #unheld = {};
+    /** What a correction has added to it. */
+    #unheldLater = {};
     #receipt;
     /** The last end that the program has asked for, unless the ledger refused it. */
     #ending;
@@ -29,8 +29,7 @@ export class Reservation {
     #ttlMs = 0;
     #timer;
     /** @internal */
-    constructor(client, receipt, isRepeated = false, subject) {
-        this.#subject = subject;
+    constructor(client, receipt, isRepeated = false) {
         this.#client = client;
         this.#receipt = receipt;
         this.isRepeated = isRepeated;
@@ -60,7 +59,7 @@ export class Reservation {
     /** How much of the plan's own unit was booked. Null until the reservation is settled. */
     get usedUnits() {
         const { actual } = this.#receipt;
-        return actual ? (actual.tokens ?? Number(this.#reported["tokens"] ?? 0)) : null;
+        return actual ? (actual.tokens ?? Number(this.#unheld["tokens"] ?? 0) + Number(this.#unheldLater["tokens"] ?? 0)) : null;
     }
     /** Whether the program has ended the reservation, or tries to. @internal */
     get isEnding() {
@@ -96,11 +95,16 @@ export class Reservation {
     async settleProvisionally(used) {
         if (this.#isLeft || this.isEnding || this.#estimate)
             return;
-        // In an estimate, a unit that is not named would count as held.
-        const document = { used: used ? { tokens: 0, micros: 0, ...usageDocument(used) } : {}, estimated: true };
+        const document = { used: used ? this.#complete(usageDocument(used)) : {}, estimated: true };
         this.#estimate = () => this.#change("settle", document);
         clearTimeout(this.#timer);
         await this.#client.background.end(this.id, this.#estimate);
+    }
+    /** In an estimate, a unit that is not named would count as held. So this names what a settlement would book for it. */
+    #complete(used) {
+        const [tokens, micros] = [BigInt(this.#receipt.reserved.tokens ?? 0), BigInt(this.#receipt.reserved.micros ?? 0)];
+        const inProportion = tokens > 0n ? (micros * BigInt(used["tokens"] ?? 0) + tokens - 1n) / tokens : 0n;
+        return { tokens: 0, ...usageDocument({ micros: inProportion }), ...used };
     }
     /** Ends the reservation, since its work did not run. Nothing is used. */
     async release() {
@@ -180,28 +184,23 @@ export class Reservation {
         this.#isLeft = true;
         return receipt;
     }
-    /** The ledger refuses the usage of a unit that is not held. So that follows as a report. */
+    /** In a correction, the gateway adds the units that are not held to those of the settlement. So it gets only the difference. */
     async #change(step, document) {
-        const used = { ...document.used };
-        const unheld = ["tokens", "micros"].filter((unit) => used[unit] && this.#receipt.reserved[unit] === undefined);
-        if (!this.#subject || unheld.length === 0)
+        const { used } = document;
+        const units = ["tokens", "micros"].filter((unit) => used?.[unit] && this.#receipt.reserved[unit] === undefined);
+        if (units.length === 0)
             return this.#send(step, document);
-        for (const unit of unheld)
-            delete used[unit];
-        // The details describe the tokens.
-        const ofTokens = unheld.includes("tokens") ? document.details : undefined;
-        const receipt = await this.#send(step, { ...document, used, details: ofTokens ? undefined : document.details });
-        const more = {};
-        for (const unit of unheld) {
-            const total = BigInt(document.used?.[unit] ?? 0);
-            const before = this.#reported[unit] ?? 0n;
-            if (total <= before)
-                continue;
-            more[unit] = total - before;
-            this.#reported[unit] = total;
-        }
-        if (Object.keys(more).length > 0)
-            await this.#client.reportUnheld(this, this.#subject, usageDocument(more), ofTokens);
+        this.#client.warnOfUnheld();
+        const findAdded = (unit) => {
+            const added = BigInt(used?.[unit] ?? 0) - BigInt(step === "correct" ? (this.#unheld[unit] ?? 0) : 0);
+            return added > 0n ? added : 0n;
+        };
+        const unheld = usageDocument(Object.fromEntries(units.map((unit) => [unit, findAdded(unit)])));
+        const receipt = await this.#send(step, { ...document, used: { ...used, ...unheld } });
+        if (step === "correct")
+            this.#unheldLater = unheld;
+        else
+            this.#unheld = unheld;
         return receipt;
     }
     async #send(step, document) {

@@ -63,6 +63,7 @@ export function numbersDocument(field: string, amounts: object, { roundsUp = fal
 
 /** Parses an answer. A large number has its exact text beside it, under `NAME_str`; it becomes a bigint. */
 export function parseExact(text: string): unknown {
+  if (!text.includes('_str"')) return JSON.parse(text);
   return JSON.parse(text, (_name, value: unknown) => {
     if (typeof value !== "object" || value === null || Array.isArray(value)) return value;
     const object = value as Record<string, unknown>;

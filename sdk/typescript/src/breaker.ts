@@ -57,7 +57,7 @@ export class Breaker {
     } else if (!answer || answer.status >= 500) {
       if (kind === "reserve" && reply.kind !== "done") this.#noteFailure(url, reply.why, sentAt);
       else if (kind === "probe") this.#lastFailureAt = now;
-    } else if (kind !== "probe" && [200, 429].includes(answer.status) && !answer.headers.has("x-holdfast-shard")) {
+    } else if (kind !== "probe" && [200, 429].includes(answer.status) && !("x-holdfast-shard" in answer.headers)) {
       this.#close();
     }
   }

@@ -1,6 +1,7 @@
 import { sleep } from "./abort.js";
 import { Invalid, Rejected, Unavailable, Unknown, type Facts, type HoldfastError } from "./errors.js";
-import { attempt, isRejection, reasonOf, retryAfterMs, type Answer, type Http, type Reply, type Request } from "./http.js";
+import { attempt, isRejection, reasonOf, retryAfterMs, type Http, type Reply, type Request } from "./http.js";
+import type { Answer } from "./transport.js";
 import { OUTAGE_PAUSE_MS, type Wait } from "./wait.js";
 
 /** Pauses between attempts: they double, and half of each is random. */
@@ -118,7 +119,7 @@ function factsOf(id: string, { kind, answer }: Exclude<Reply, { kind: "done" }>)
     httpStatus: answer.status,
     retryAfterMs: retryAfterMs(answer),
     problem: answer.document,
-    headers: answer.headers,
+    headers: new Headers(answer.headers),
   };
 }
 

@@ -1,16 +1,18 @@
 import { sleep, untilEndOrAbort } from "./abort.js";
-import { amountsDocument, usageDocument, type NumbersDocument, type StatedAmounts } from "./amounts.js";
+import { amountsDocument, usageDocument, type StatedAmounts } from "./amounts.js";
 import { Background, unref } from "./background.js";
 import { Breaker, PROBE, PROBE_PAUSE_MS } from "./breaker.js";
 import { Deadline, hasEnded, submit } from "./call.js";
 import { Clock } from "./clock.js";
-import { HoldfastError, Invalid, isUndecided, Unknown } from "./errors.js";
+import { HoldfastError, Invalid, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { attempt, type Http, type Request } from "./http.js";
+import { sendAlone, sendJoined } from "./joining.js";
 import { labelsDocument, type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation, startOf } from "./reservation.js";
 import { decodeBalance, encodeName, encodeTenant, type Balance, type Grant, type GrantOptions, type Name, type TierChange } from "./tenants.js";
+import { makeFetchTransport, makeNodeTransport } from "./transport.js";
 import { isUlid } from "./ulid.js";
 import { detailsDocument, queryOf, type Details, type UsageQuery, type UsageReport, type UsageRows } from "./usage.js";
 import { checkedWaitMs, OUTAGE_PAUSE_MS, Wait } from "./wait.js";
@@ -22,7 +24,7 @@ export interface ClientOptions {
   headers?: Record<string, string>;
   /** How long a call may take, retries included: 15 000 ms unless set. One attempt takes at most 40 % of it. */
   deadlineMs?: number;
-  /** Used instead of the global `fetch`. */
+  /** Sends each request. Without it, Node.js uses `node:http` and joins calls, and other runtimes use their `fetch`. */
   fetch?: typeof fetch;
   /** Gets problems that no call can report, such as a reservation that could not be ended, or an outage. `console.warn` unless set. */
   warn?: (message: string, error: unknown) => void;
@@ -70,8 +72,8 @@ export interface ReserveOptions extends Subject, StartOptions {
   isUrgent?: boolean;
 }
 
-/** What a reserve or a report is about, with the names of the API. @internal */
-export interface SubjectDocument {
+/** What a reserve or a report is about, with the names of the API. */
+interface SubjectDocument {
   readonly [member: string]: unknown;
   readonly tenant: string | undefined;
 }
@@ -100,8 +102,9 @@ export class Client {
     const key = (options.key ?? variable("HOLDFAST_API_KEY"))?.trim();
     if (key && !/^[!-~]+$/.test(key)) throw new Invalid("the key has characters that no key has; copy it again");
     if (key) headers.set("authorization", `Bearer ${key}`);
-    // Some runtimes refuse to call `fetch` as a method of another object.
-    const send = options.fetch ?? globalThis.fetch;
+    const plainHeaders = Object.fromEntries(headers);
+    const ofNode = options.fetch ? undefined : makeNodeTransport(plainHeaders);
+    const send = ofNode ? sendJoined(ofNode) : sendAlone(makeFetchTransport(plainHeaders, options.fetch ?? globalThis.fetch));
     const given = url ?? (variable("HOLDFAST_URL") || "http://127.0.0.1:8080");
     const [first = "", ...others] = (Array.isArray(given) ? given : String(given).split(",")).map((one: string) => one.trim()).filter(Boolean);
     const gateways = new Gateways(baseOf(first), ...others.map(baseOf));
@@ -111,7 +114,7 @@ export class Client {
     }
     this.warn = options.warn ?? ((message, error) => console.warn(`holdfast: ${message}`, error ?? ""));
     const breaker = new Breaker(gateways.count, this.#deadlineMs, this.warn);
-    this.#http = { gateways, breaker, headers, fetch: (...request) => send(...request) };
+    this.#http = { gateways, breaker, send };
     this.background = new Background(this.warn);
   }
 
@@ -170,27 +173,10 @@ export class Client {
     return this.#report(document, options.id);
   }
 
-  /** Books the usage of units that a reservation has not held. Without an outcome, the client goes on in the background. @internal */
-  async reportUnheld(reservation: Reservation, subject: SubjectDocument, used: NumbersDocument, details?: object): Promise<void> {
-    if (!this.#hasWarnedOfUnheld) {
-      this.#hasWarnedOfUnheld = true;
-      this.warn("usage is booked without a hold, so a limit refuses only after it is overspent", undefined);
-    }
-    const document = { ...subject, used: { ...used, requests: 0 }, details };
-    let keptId: string | undefined;
-    const report = async (): Promise<unknown> => {
-      try {
-        return await this.#report(document, keptId);
-      } catch (error) {
-        if (error instanceof Unknown) keptId = error.id;
-        if (isUndecided(error) || document.details === undefined) throw error;
-        this.warn(`the reservation ${reservation.id} is booked without its details`, error);
-        document.details = undefined;
-        return report();
-      }
-    };
-    if (reservation.receipt.journaled) this.background.endLater(reservation.id, report);
-    else await this.background.end(reservation.id, report);
+  /** Warns once. @internal */
+  warnOfUnheld(): void {
+    if (!this.#hasWarnedOfUnheld) this.warn("usage is booked without a hold, so a limit refuses only after it is overspent", undefined);
+    this.#hasWarnedOfUnheld = true;
   }
 
   /** A page of the usage record. A key of a tenant or a user reads only its own rows. */
@@ -336,7 +322,7 @@ export class Client {
           receipt = await this.change(receipt.id, "start", startOf({ ...options, operation: options.operation ?? id }));
           isRepeated = false;
         }
-        const reservation = new Reservation(this, receipt, isRepeated, subject);
+        const reservation = new Reservation(this, receipt, isRepeated);
         if (!isRepeated) reservation.keep();
         return reservation;
       } catch (error) {

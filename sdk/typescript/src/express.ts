@@ -2,6 +2,7 @@ import type { StatedAmounts } from "./amounts.js";
 import { TIMER_MAX_MS, unref } from "./background.js";
 import type { Client } from "./client.js";
 import { Invalid, isForCaller, isUndecided, mayFailOpen, Rejected, type HoldfastError } from "./errors.js";
+import { Handlers } from "./handlers.js";
 import { hasLeft, onClose, waitForEnd, waitForPipe, waitForQuiet, type ServerResponse } from "./hang-ups.js";
 import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
@@ -28,14 +29,13 @@ export interface BudgetOptions<Req, Res> {
    */
   used?: (req: Req, res: Res) => Maybe<StatedAmounts | undefined>;
   /**
-   * Which responses cost only one request, unless a usage is stated: `(status) => status >= 400`. The status that was sent decides,
-   * also if the response breaks off.
+   * Which responses cost only one request, unless a usage is stated. By default those with a status from 400. The status that was
+   * sent decides, also if the response breaks off.
    */
   free?: (status: number) => boolean;
   /**
-   * How long a handler keeps its slot if its caller hangs up. Then an estimate is booked. If the handler ends a
-   * broken response later, `used` is called again to correct it. By default a minute with `free`. Without both options, a hang-up
-   * settles at once.
+   * How long a handler keeps its slot at most if its caller hangs up: 10 minutes unless set. Then an estimate is booked. If the
+   * handler ends the response later, `used` is called again to correct it.
    */
   handlerWaitMs?: number | undefined;
   /** True: requests pass uncounted while the ledger cannot be reached. Otherwise they are refused with 503. */
@@ -49,14 +49,24 @@ export interface BudgetOptions<Req, Res> {
 /** Headers of the gateway that the caller gets. */
 const PASSED_ON = /^(retry-after|ratelimit|ratelimit-policy|x-should-retry|x-(quota|ratelimit|holdfast)-.*)$/;
 
-/** Express does not tell whether a handler still runs, and a handler may never end a closed response. */
-const HANDLER_WAIT_MS = 60_000;
+/** A handler may wait for ever for a closed response, or never end it. */
+const HANDLER_WAIT_MS = 10 * 60_000;
 
-const reservations = new WeakMap<object, Reservation>();
+/** What a request has reserved, and the options by which it is settled. */
+interface Admitted {
+  reservation: Reservation;
+  tenant: Name | null;
+  route: string;
+  options: object;
+}
+
+const admissions = new WeakMap<object, Admitted>();
+
+const isError = (status: number): boolean => status >= 400;
 
 /** The reservation of a request, for handlers that settle it by themselves. Undefined if the request passed uncounted. */
 export function reservationOf(req: object): Reservation | undefined {
-  return reservations.get(req);
+  return admissions.get(req)?.reservation;
 }
 
 /**
@@ -69,27 +79,29 @@ export function budget<Req extends object, Res extends ServerResponse>(
 ): (req: Req, res: Res, next: (error?: unknown) => void) => Promise<void> {
   const waitMs = checkedWaitMs(options.waitMs);
   const handlerWaitMs = checkedWaitMs(options.handlerWaitMs ?? HANDLER_WAIT_MS, "handlerWaitMs");
-  // Other programs may rely on a hang-up to free the slot.
-  const followsHandler = options.free !== undefined || options.handlerWaitMs !== undefined;
-  return async (req, res, next) => {
+  return async function middleware(req, res, next) {
     // The caller may have left during an earlier middleware. Its request then runs, as it would without this one, but does not wait.
     const hadLeft = hasLeft(req, res);
     const abort = waitMs > 0 && !hadLeft ? new AbortController() : undefined;
     const piped = waitForPipe(res);
-    let reservation: Reservation | undefined;
+    let finishOnce: (() => void) | undefined;
     let isClosed = false;
-    const finish = async (held: Reservation): Promise<void> => {
+    const finish = async (admitted: Admitted, handlers: Handlers): Promise<void> => {
+      const { reservation: held } = admitted;
+      const latest = (): BudgetOptions<Req, Res> => admitted.options as BudgetOptions<Req, Res>;
       // Read at once: a handler may still respond after its caller has left.
       const status = res.headersSent ? res.statusCode : undefined;
       const settle = async (): Promise<void> => {
-        await reportUsage(client, held, options, req, res, status, (used) => held.settle(used));
+        await reportUsage(client, held, latest(), req, res, status, (used) => held.settle(used));
         await held.end();
       };
-      if (!(followsHandler || hadLeft) || res.writableEnded || held.isEnding) return settle();
+      if (res.writableEnded || held.isEnding) return settle();
       const ended = waitForEnd(res);
-      const quiet = waitForQuiet(res, status === undefined ? piped : Promise.resolve());
+      // The handlers of a request whose caller had left begin only after this turn.
+      const returned = Promise.resolve().then(() => handlers.waitForReturn());
+      const quiet = returned.then((hasReturned) => waitForQuiet(res, hasReturned || status !== undefined ? Promise.resolve() : piped));
       if (await endsWithin(handlerWaitMs, ended, quiet)) return settle();
-      await reportUsage(client, held, options, req, res, status, (used) => held.settleProvisionally(used));
+      await reportUsage(client, held, latest(), req, res, status, (used) => held.settleProvisionally(used));
       await held.settleProvisionally();
       void ended.then(() => client.background.run(settle()));
     };
@@ -97,9 +109,10 @@ export function budget<Req extends object, Res extends ServerResponse>(
       onClose(req, res, () => {
         isClosed = true;
         abort?.abort();
-        if (reservation) client.background.run(finish(reservation));
+        finishOnce?.();
       });
     }
+    let admitted: Admitted;
     try {
       const [tenant, route, user, labels, amounts] = await Promise.all([
         options.tenant(req),
@@ -108,8 +121,15 @@ export function budget<Req extends object, Res extends ServerResponse>(
         options.labels?.(req),
         options.amounts?.(req),
       ]);
+      // A request may pass a router's middleware and then its route's. It has one reservation.
+      const earlier = admissions.get(req);
+      if (earlier?.tenant === tenant && earlier.route === route) {
+        earlier.options = { ...earlier.options, ...options };
+        return next();
+      }
       const wait = abort && { waitMs, signal: abort.signal };
-      reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, isUrgent: true, ...wait });
+      const reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, isUrgent: true, ...wait });
+      admitted = { reservation, tenant, route, options };
     } catch (error) {
       if (abort?.signal.aborted && error === abort.signal.reason) return;
       if (options.open && mayFailOpen(error)) {
@@ -122,16 +142,19 @@ export function budget<Req extends object, Res extends ServerResponse>(
       }
       return;
     }
+    const { reservation } = admitted;
     if (isClosed) {
       // The caller has gone, so the handler does not run.
       const { id } = reservation.detach();
       client.background.endLater(id, () => client.cancel(id));
       return;
     }
-    reservations.set(req, reservation);
+    admissions.set(req, admitted);
+    const handlers = Handlers.of(req, middleware);
+    finishOnce = () => client.background.run(finish(admitted, handlers));
     const headers = { "x-quota-tier": reservation.tier, ...reservation.receipt.headers };
     if (!res.headersSent) for (const [name, value] of Object.entries(headers)) res.setHeader(name, value);
-    if (hadLeft) client.background.run(finish(reservation));
+    if (hadLeft) finishOnce();
     next();
   };
 }
@@ -160,7 +183,7 @@ async function reportUsage<Req, Res extends ServerResponse>(
   book: (used: StatedAmounts) => Promise<unknown>,
 ): Promise<void> {
   const stated = () => options.used?.(req, res);
-  const waived = () => (status !== undefined && options.free?.(status) ? { requests: 1 } : undefined);
+  const waived = () => (status !== undefined && (options.free ?? isError)(status) ? { requests: 1 } : undefined);
   // If the handler has failed, `used` may fail too. The response is free all the same.
   for (const findUsage of [stated, waived]) {
     try {

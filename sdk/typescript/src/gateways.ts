@@ -35,7 +35,7 @@ export class Gateways {
     const home = this.#homes.get(id);
     if (answer?.status === 200) {
       this.#homes.delete(id);
-      if (answer.headers.has("x-holdfast-shard")) this.#homes.set(id, { url, isAway: false });
+      if ("x-holdfast-shard" in answer.headers) this.#homes.set(id, { url, isAway: false });
       if (this.#homes.size > HOMES_MAX) this.#homes.delete(this.#homes.keys().next().value ?? id);
     } else if (home) {
       home.isAway = url === home.url && !answer;

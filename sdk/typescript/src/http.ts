@@ -1,13 +1,13 @@
-import { parseExact } from "./amounts.js";
 import type { Breaker } from "./breaker.js";
 import type { Gateways } from "./gateways.js";
+import type { Sender } from "./joining.js";
+import type { Answer } from "./transport.js";
 
 /** Where and how requests are sent. */
 export interface Http {
   gateways: Gateways;
   breaker: Breaker;
-  headers: Headers;
-  fetch: typeof fetch;
+  send: Sender;
 }
 
 export interface Request {
@@ -23,13 +23,6 @@ export interface Request {
   answerHas?: string;
   /** Members by which an answer belongs to this request, if it does not have its `id`. */
   subject?: Record<string, string | undefined> | undefined;
-}
-
-/** An answer of the gateway. */
-export interface Answer {
-  status: number;
-  document: Record<string, unknown>;
-  headers: Headers;
 }
 
 /** What one attempt came to. */
@@ -61,24 +54,9 @@ function isAnswerTo({ id, answerHas, subject }: Request, document: Answer["docum
 }
 
 async function send(http: Http, url: string, request: Request, timeoutMs: number): Promise<Reply> {
-  let status: number, headers: Headers, text: string;
-  try {
-    const response = await http.fetch(url + request.path, {
-      method: request.method,
-      headers: http.headers,
-      body: request.body ?? null,
-      // A redirected request could take the credential to another server.
-      redirect: "manual",
-      signal: AbortSignal.timeout(Math.ceil(timeoutMs)),
-    });
-    ({ status, headers } = response);
-    text = await response.text();
-  } catch (error) {
-    const { cause = error } = Object(error) as { cause?: unknown };
-    const why = `no answer from ${url}: ${cause instanceof Error ? cause.message || cause.name : String(cause)}`;
-    return { kind: wasNotSent(cause) ? "none" : "lost", why };
-  }
-  const answer = { status, document: objectOf(text), headers };
+  const answer = await http.send({ method: request.method, base: url, path: request.path, body: request.body, timeoutMs });
+  if ("why" in answer) return { kind: answer.wasSent ? "lost" : "none", why: answer.why };
+  const { status } = answer;
   if (status >= 200 && status < 300) {
     if (isAnswerTo(request, answer.document)) return { kind: "done", answer };
     return { kind: "lost", answer, why: `the answer of ${url} is not a receipt for this request` };
@@ -96,8 +74,8 @@ async function send(http: Http, url: string, request: Request, timeoutMs: number
 export function retryAfterMs({ document, headers }: Answer): number | undefined {
   const ms = document["retry_after_ms"];
   if (typeof ms === "number") return ms;
-  const header = headers.get("retry-after");
-  if (header === null) return undefined;
+  const header = headers["retry-after"];
+  if (header === undefined) return undefined;
   const waitMs = /^\d+$/.test(header) ? Number(header) * 1000 : Date.parse(header) - Date.now();
   return Number.isNaN(waitMs) ? undefined : Math.max(waitMs, 0);
 }
@@ -117,28 +95,4 @@ function kindOf(answer: Answer): "refused" | "none" | "lost" {
   if (isRejection(answer)) return "refused";
   if (answer.status >= 500 || [408, 425, 429].includes(answer.status)) return effect === "none" ? "none" : "lost";
   return "refused";
-}
-
-/** The JSON object of an answer. Proxies send other texts, and some answers are cut off. */
-function objectOf(text: string): Record<string, unknown> {
-  try {
-    return Object(parseExact(text)) as Record<string, unknown>;
-  } catch {
-    return {};
-  }
-}
-
-/** Whether there was no connection, so that nothing was sent. */
-function wasNotSent(cause: unknown): boolean {
-  if (cause instanceof AggregateError) return cause.errors.every(wasNotSent);
-  const { syscall, code, message } = Object(cause) as { syscall?: unknown; code?: unknown; message?: unknown };
-  return (
-    syscall === "connect" ||
-    syscall === "getaddrinfo" ||
-    code === "UND_ERR_CONNECT_TIMEOUT" ||
-    // `fetch` does not use some ports.
-    message === "bad port" ||
-    // Deno.
-    String(message).includes("client error (Connect)")
-  );
 }

@@ -2,7 +2,7 @@
 import { usageDocument, type Amount, type NumbersDocument, type StatedAmounts } from "./amounts.js";
 import { TIMER_MAX_MS, unref } from "./background.js";
 import { hasEnded } from "./call.js";
-import type { Client, StartOptions, SubjectDocument } from "./client.js";
+import type { Client, StartOptions } from "./client.js";
 import { isUndecided, Unavailable, Unknown } from "./errors.js";
 import type { Receipt, State, Tier } from "./receipt.js";
 import { detailsDocument, type Details } from "./usage.js";
@@ -16,7 +16,6 @@ const RENEW_MIN_MS = 20;
 interface Change {
   [member: string]: unknown;
   used?: NumbersDocument;
-  details?: object | undefined;
 }
 
 /** A reservation. Each call may be repeated after an error: the same content gets the same receipt. */
@@ -24,10 +23,10 @@ export class Reservation implements AsyncDisposable {
   /** Whether an earlier request with the same idempotency key made the reservation. Then the client does not end it by itself. */
   readonly isRepeated: boolean;
   readonly #client: Client;
-  /** What a report needs. Undefined if another client has reserved. */
-  readonly #subject: SubjectDocument | undefined;
-  /** The usage of units that are not held, as far as it was reported. */
-  readonly #reported: Record<string, bigint> = {};
+  /** The settled usage of units that are not held. The gateway books it as a report, which no receipt shows. */
+  #unheld: NumbersDocument = {};
+  /** What a correction has added to it. */
+  #unheldLater: NumbersDocument = {};
   #receipt: Receipt;
   /** The last end that the program has asked for, unless the ledger refused it. */
   #ending: (() => Promise<Receipt>) | undefined;
@@ -41,8 +40,7 @@ export class Reservation implements AsyncDisposable {
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   /** @internal */
-  constructor(client: Client, receipt: Receipt, isRepeated = false, subject?: SubjectDocument) {
-    this.#subject = subject;
+  constructor(client: Client, receipt: Receipt, isRepeated = false) {
     this.#client = client;
     this.#receipt = receipt;
     this.isRepeated = isRepeated;
@@ -79,7 +77,7 @@ export class Reservation implements AsyncDisposable {
   /** How much of the plan's own unit was booked. Null until the reservation is settled. */
   get usedUnits(): Amount | null {
     const { actual } = this.#receipt;
-    return actual ? (actual.tokens ?? Number(this.#reported["tokens"] ?? 0)) : null;
+    return actual ? (actual.tokens ?? Number(this.#unheld["tokens"] ?? 0) + Number(this.#unheldLater["tokens"] ?? 0)) : null;
   }
 
   /** Whether the program has ended the reservation, or tries to. @internal */
@@ -118,11 +116,17 @@ export class Reservation implements AsyncDisposable {
   /** Books the usage so far, or else the hold, for work that may go on. A later `settle` or `release` corrects it. @internal */
   async settleProvisionally(used?: StatedAmounts): Promise<void> {
     if (this.#isLeft || this.isEnding || this.#estimate) return;
-    // In an estimate, a unit that is not named would count as held.
-    const document = { used: used ? { tokens: 0, micros: 0, ...usageDocument(used) } : {}, estimated: true };
+    const document = { used: used ? this.#complete(usageDocument(used)) : {}, estimated: true };
     this.#estimate = () => this.#change("settle", document);
     clearTimeout(this.#timer);
     await this.#client.background.end(this.id, this.#estimate);
+  }
+
+  /** In an estimate, a unit that is not named would count as held. So this names what a settlement would book for it. */
+  #complete(used: NumbersDocument): NumbersDocument {
+    const [tokens, micros] = [BigInt(this.#receipt.reserved.tokens ?? 0), BigInt(this.#receipt.reserved.micros ?? 0)];
+    const inProportion = tokens > 0n ? (micros * BigInt(used["tokens"] ?? 0) + tokens - 1n) / tokens : 0n;
+    return { tokens: 0, ...usageDocument({ micros: inProportion }), ...used };
   }
 
   /** Ends the reservation, since its work did not run. Nothing is used. */
@@ -205,24 +209,20 @@ export class Reservation implements AsyncDisposable {
     return receipt;
   }
 
-  /** The ledger refuses the usage of a unit that is not held. So that follows as a report. */
+  /** In a correction, the gateway adds the units that are not held to those of the settlement. So it gets only the difference. */
   async #change(step: string, document: Change): Promise<Receipt> {
-    const used = { ...document.used };
-    const unheld = (["tokens", "micros"] as const).filter((unit) => used[unit] && this.#receipt.reserved[unit] === undefined);
-    if (!this.#subject || unheld.length === 0) return this.#send(step, document);
-    for (const unit of unheld) delete used[unit];
-    // The details describe the tokens.
-    const ofTokens = unheld.includes("tokens") ? document.details : undefined;
-    const receipt = await this.#send(step, { ...document, used, details: ofTokens ? undefined : document.details });
-    const more: Partial<Record<string, bigint>> = {};
-    for (const unit of unheld) {
-      const total = BigInt(document.used?.[unit] ?? 0);
-      const before = this.#reported[unit] ?? 0n;
-      if (total <= before) continue;
-      more[unit] = total - before;
-      this.#reported[unit] = total;
-    }
-    if (Object.keys(more).length > 0) await this.#client.reportUnheld(this, this.#subject, usageDocument(more), ofTokens);
+    const { used } = document;
+    const units = (["tokens", "micros"] as const).filter((unit) => used?.[unit] && this.#receipt.reserved[unit] === undefined);
+    if (units.length === 0) return this.#send(step, document);
+    this.#client.warnOfUnheld();
+    const findAdded = (unit: string): bigint => {
+      const added = BigInt(used?.[unit] ?? 0) - BigInt(step === "correct" ? (this.#unheld[unit] ?? 0) : 0);
+      return added > 0n ? added : 0n;
+    };
+    const unheld = usageDocument(Object.fromEntries(units.map((unit) => [unit, findAdded(unit)])));
+    const receipt = await this.#send(step, { ...document, used: { ...used, ...unheld } });
+    if (step === "correct") this.#unheldLater = unheld;
+    else this.#unheld = unheld;
     return receipt;
   }
 

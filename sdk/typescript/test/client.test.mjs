@@ -239,15 +239,12 @@ test("an answer for another request is not accepted", async (t) => {
   assert.equal((await balances.client.balance(7)).used, 7);
 });
 
-test("usage without a hold is reported once", async (t) => {
-  const { client, requests } = await world(t, at("report", lost));
+test("usage without a hold is in the settlement, and a correction has only what it adds", async (t) => {
+  const { client, requests } = await world(t);
   const reservation = await client.reserve(7, "http", { units: 599.5 }, { user: 8n });
-  for (const _ of [1, 2]) await reservation.settle({ units: 5, micros: 9 });
-  const bodies = requests.map(({ body }) => body);
-  assert.deepEqual([bodies[0].amounts, bodies[1].used], [{ tokens: 600 }, { tokens: 5 }]);
-  assert.deepEqual(bodies[2], { id: bodies[3].id, route: "http", tenant: "7", user: "8", used: { micros: 9, requests: 0 } });
-  assert.equal(requests.at(4).step, "settle");
-  assert.equal(requests.length, 5);
+  await reservation.settle({ units: 5, micros: 9 }, { estimated: true });
+  await reservation.correct({ units: 6, micros: 12 });
+  assert.deepEqual(requests.map(({ body }) => body.amounts ?? body.used), [{ tokens: 600 }, { tokens: 5, micros: 9 }, { tokens: 6, micros: 3 }]);
 });
 
 test("after an outage has begun a reserve gets one attempt, but overload is no outage", async (t) => {

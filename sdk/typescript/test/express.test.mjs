@@ -100,12 +100,12 @@ test("a stream that the caller leaves is settled with what it has sent", async (
     const timer = setInterval(() => res.write(`data: ${++sent}\n\n`), 1);
     res.once("close", () => clearInterval(timer));
   };
-  const found = await world(t, { handler, options: { used: () => ({ tokens: sent }) } });
+  const found = await world(t, { handler, options: { amounts: () => ({ tokens: 600, micros: 1_800 }), used: () => ({ tokens: sent }) } });
   const request = get(found.address, (response) => response.once("data", () => request.destroy()));
   request.on("error", () => {});
   await once(request, "close");
   while (found.requests.length < 2) await new Promise((resume) => setTimeout(resume, 1));
-  assert.deepEqual(await settled(found), [{ used: { tokens: sent } }]);
+  assert.deepEqual(await settled(found), [{ used: { tokens: sent, micros: 3 * sent }, estimated: true }]);
 });
 
 test("a caller who has gone before the reservation is not served", async (t) => {
@@ -189,7 +189,6 @@ test("the wait ends when the caller leaves", { timeout: 30_000 }, async (t) => {
   assert.deepEqual(steps(), ["reserve"]);
 });
 
-const free = (status) => status >= 400;
 const HELD = { used: {}, estimated: true };
 
 test("a free response costs one request, unless a usage is stated", async (t) => {
@@ -204,7 +203,7 @@ test("a free response costs one request, unless a usage is stated", async (t) =>
     [500, (_req, res) => ({ units: res.locals.job.seconds }), waived, 1],
   ];
   for (const [status, used, settlement, warnings] of cases) {
-    const found = await world(t, { options: { free, used }, handler: (_req, res) => res.status(status).end() });
+    const found = await world(t, { options: { used }, handler: (_req, res) => res.status(status).end() });
     await (await fetch(found.address)).text();
     assert.deepEqual([await settled(found), found.warnings.length], [[settlement], warnings], `${status} ${used}`);
   }
@@ -212,7 +211,7 @@ test("a free response costs one request, unless a usage is stated", async (t) =>
 
 test("a caller that hangs up before a free response pays the hold", async (t) => {
   const events = new EventEmitter();
-  const found = await world(t, { options: { free }, handler: (_req, res) => events.emit("handled", res.status(500)) });
+  const found = await world(t, { handler: (_req, res) => events.emit("handled", res.status(500)) });
   const request = get(found.address).on("error", () => {});
   const [res] = await once(events, "handled");
   res.once("close", () => res.end());
@@ -240,17 +239,16 @@ async function abandon(t, options, beforeHangUp = () => {}) {
   return { ...found, res };
 }
 
-test("with free, a handler states its usage after a hang-up", { timeout: 30_000 }, async (t) => {
-  const found = await abandon(t, { free, used: (_req, res) => res.locals.usage });
+test("a handler states its usage after a hang-up", { timeout: 30_000 }, async (t) => {
+  const found = await abandon(t, { used: (_req, res) => res.locals.usage });
   found.res.locals.usage = { units: 200 };
   found.res.json({});
   assert.deepEqual(await settled(found), [{ used: { tokens: 200 } }]);
 });
 
-test("a response that never ends is settled: at once, or with free after a minute", { timeout: 30_000 }, async (t) => {
-  assert.deepEqual(await settled(await abandon(t, {})), [HELD]);
-  const found = await abandon(t, { free }, () => t.mock.method(globalThis, "setTimeout"));
-  const [expire] = setTimeout.mock.calls.map((call) => call.arguments).find(([, ms]) => ms === 60_000);
+test("a response that never ends is settled after ten minutes", { timeout: 30_000 }, async (t) => {
+  const found = await abandon(t, {}, () => t.mock.method(globalThis, "setTimeout"));
+  const [expire] = setTimeout.mock.calls.map((call) => call.arguments).find(([, ms]) => ms === 600_000);
   expire();
   assert.deepEqual(await settled(found), [HELD]);
 });
@@ -284,7 +282,7 @@ test("a broken stream costs the hold, whoever broke it", { timeout: 120_000 }, a
   for (const breakOff of cases) {
     const exchange = {};
     const handler = (_req, res, next) => Object.assign(exchange, { res, next }).res.write("word");
-    const found = await world(t, { options: { free }, handler });
+    const found = await world(t, { handler });
     exchange.request = get(found.address).on("error", () => {});
     await once(exchange.request, "response");
     breakOff(exchange);
@@ -296,7 +294,7 @@ test("a broken stream costs the hold, whoever broke it", { timeout: 120_000 }, a
 test("a handler that streams on after a hang-up keeps its slot", { timeout: 30_000 }, async (t) => {
   const exchange = {};
   const handler = (_req, res) => Object.assign(exchange, { res }).res.write("word");
-  const found = await world(t, { options: { free, used: (_req, res) => res.locals.usage }, handler });
+  const found = await world(t, { options: { used: (_req, res) => res.locals.usage }, handler });
   const request = get(found.address).on("error", () => {});
   await once(request, "response");
   t.mock.timers.enable({ apis: ["setTimeout"] });
@@ -322,7 +320,7 @@ test("usage is booked that a handler states after its pipeline has broken", { ti
   };
   const closed = new EventEmitter();
   const used = (_req, res) => closed.emit("used") && res.locals.usage;
-  const found = await world(t, { options: { free, used }, handler });
+  const found = await world(t, { options: { used }, handler });
   const request = get(found.address).on("error", () => {});
   await once(request, "response");
   request.destroy();
@@ -346,4 +344,33 @@ test("a timeout is no outage while other requests get answers", async (t) => {
   events.emit("served");
   assert.equal((await stalled).status, 503);
   await found.client.close();
+});
+
+test("an async handler keeps its slot until it returns, however silent it is", { timeout: 30_000 }, async (t) => {
+  const [entered, work] = [Promise.withResolvers(), Promise.withResolvers()];
+  const handler = express.Router().get("/chat.generate", async (_req, res) => {
+    res.write("word");
+    entered.resolve(res);
+    res.locals.usage = await work.promise;
+  });
+  const found = await world(t, { options: { used: (_req, res) => res.locals.usage }, handler });
+  const request = get(found.address).on("error", () => {});
+  const res = await entered.promise;
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  request.destroy();
+  await once(res, "close");
+  for (let seconds = 0; seconds < 100; seconds++) {
+    await new Promise(setImmediate);
+    t.mock.timers.tick(1_000);
+  }
+  t.mock.timers.reset();
+  work.resolve({ units: 5 });
+  assert.deepEqual((await settled(found)).map((body) => body.used.tokens), [5]);
+});
+
+test("a request that passes the middleware twice has one reservation", async (t) => {
+  const inner = budget(new Client("http://127.0.0.1:1"), { tenant: () => "acme", route: () => "chat.generate", used: () => ({ units: 8 }) });
+  const found = await world(t, { handler: express.Router().get("/chat.generate", inner, (_req, res) => res.end()) });
+  assert.equal((await fetch(found.address)).status, 200);
+  assert.deepEqual([await settled(found), found.requests.length], [[{ used: { tokens: 8 } }], 2]);
 });

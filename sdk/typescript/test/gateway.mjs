@@ -43,17 +43,31 @@ export async function patient(url, { signal: _, ...request }) {
  */
 export async function gateway(t, answer = () => undefined) {
   const requests = [];
-  const server = createServer(async (incoming, response) => {
-    let text = "";
-    for await (const part of incoming) text += part;
-    const { pathname, search } = new URL(incoming.url, "http://gateway");
+  const lists = [];
+  const decide = async (method, url, text, headers) => {
+    const { pathname, search } = new URL(url, "http://gateway");
     const body = text === "" ? undefined : JSON.parse(text);
-    const { method, headers } = incoming;
     const [, , collection, id = body?.id, part] = pathname.split("/");
     const step = part ?? (collection === "usage" ? "report" : method === "GET" ? "get" : "reserve");
     const request = { method, path: pathname + search, id, step, body, text, headers };
     requests.push(request);
-    const found = (await answer(request, requests.length)) ?? usual(request);
+    return (await answer(request, requests.length)) ?? usual(request);
+  };
+  const answerList = async (calls, incoming, response) => {
+    lists.push(calls);
+    const answerCall = async ({ method, path, body }, index) => {
+      const found = await decide(method, path, body === null ? "" : JSON.stringify(body), incoming.headers);
+      if (found === silent) await new Promise(() => {});
+      if (found !== lost) response.write(`${JSON.stringify({ index, status: found[0], body: found[1], headers: found[2] })}\n`);
+    };
+    await Promise.all(calls.map(answerCall));
+    response.end();
+  };
+  const server = createServer(async (incoming, response) => {
+    let text = "";
+    for await (const part of incoming) text += part;
+    if (incoming.url === "/v1/reservations/calls") return answerList(JSON.parse(text), incoming, response);
+    const found = await decide(incoming.method, incoming.url, text, incoming.headers);
     if (found === lost) return incoming.socket.destroy();
     if (found === silent) return undefined;
     const [status, document, more] = found;
@@ -68,5 +82,5 @@ export async function gateway(t, answer = () => undefined) {
     server.closeAllConnections();
     server.close();
   });
-  return { url: `http://127.0.0.1:${server.address().port}`, requests, steps: () => requests.map(({ step }) => step) };
+  return { url: `http://127.0.0.1:${server.address().port}`, requests, lists, steps: () => requests.map(({ step }) => step) };
 }

@@ -100,7 +100,6 @@ test("with the plan for an API", async (t) => {
       route: () => "http",
       amounts: () => ({ units: 30 }),
       used: (_req, res) => res.locals.usage,
-      free: (status) => status >= 400,
       handlerWaitMs: 1,
     });
     const app = express().set("env", "test").use(paid, (...values) => events.emit("handled", ...values));
@@ -141,6 +140,26 @@ test("with the plan for an API", async (t) => {
     }
   });
 
+  await t.test("the manual's handler for serverless hosts has settled before it responds", async (t) => {
+    const page = readFileSync(join(repository, "docs/reference/sdk.md"), "utf8");
+    const [, sample] = page.match(/### Serverless hosts[^]*?```js\n([^]*?)```/);
+    const paid = budget(client, { tenant: () => "frozen", route: () => "http", amounts: () => ({ units: 30 }) });
+    const render = async (req) => (req.query.fails ? Promise.reject(new Error("the disk is full")) : { units: 5 });
+    const states = [];
+    const noteState = (req, res, next) => {
+      res.on("finish", () => states.push(reservationOf(req).state));
+      next();
+    };
+    const app = express().set("env", "test").use(noteState);
+    new Function("app", "paid", "render", "reservationOf", sample)(app, paid, render, reservationOf);
+    const server = app.listen(0, "127.0.0.1");
+    await once(server, "listening");
+    t.after(() => server.close());
+    for (const query of ["", "?fails=1"]) await fetch(`http://127.0.0.1:${server.address().port}/render${query}`, { method: "POST" });
+    const { used, held } = await client.balance("frozen");
+    assert.deepEqual([states, used, held], [["SETTLED", "SETTLED"], 5, 0]);
+  });
+
   await t.test("Express leaves errors free and keeps the limits", async (t) => {
     const app = express().set("env", "test");
     app.use(
@@ -149,7 +168,6 @@ test("with the plan for an API", async (t) => {
         route: () => "http",
         amounts: () => ({ units: 30 }),
         used: (_req, res) => ({ units: res.locals.units }),
-        free: (status) => status >= 400,
       }),
     );
     app.get("/broken", () => Promise.reject(new Error("the disk is full")));

@@ -26,6 +26,7 @@ use holdfast_proto::ledger::{Amounts, OtherNames, Unit};
 pub use self::columns::Columns;
 pub use self::figures::{ShardEnd, ShardFigures, ShardState, Violation};
 pub(crate) use self::run::RunRequest;
+pub(crate) use self::run::take_unheld;
 pub use self::run::{NamedRun, Run, RunId, RunRefusal, RunState, used_amounts};
 use self::shard::Shard;
 pub(crate) use self::terms::NamedSubject;

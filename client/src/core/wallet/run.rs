@@ -125,6 +125,17 @@ impl RunEnd {
     }
 }
 
+/// Takes the tokens and the money that are not `held` out of `stated`. Returns them as the usage of a report, which counts no
+/// further request. `None` if none of them was used.
+pub(crate) fn take_unheld(held: &Amounts, stated: &mut Amounts) -> Option<Amounts> {
+    let mut used = Amounts::NONE;
+    for unit in [Unit::Tokens, Unit::Micros].into_iter().filter(|unit| held.get(*unit).is_none()) {
+        used.set(unit, stated.get(unit).filter(|amount| *amount > 0));
+        stated.set(unit, None);
+    }
+    (!used.is_empty()).then(|| used.with(Unit::Requests, 0))
+}
+
 /// What a settlement books, by the rules of the ledger. If `stated` lacks a unit, `requests` are booked as held. Missing tokens and
 /// micros are booked as 0, or as held if `estimated` is set. Slots are always 0, since they come back.
 pub fn used_amounts(held: &Amounts, stated: &Amounts, estimated: bool) -> Result<Amounts, RunRefusal> {

@@ -147,7 +147,8 @@ pub(super) async fn adjust(call: &Call, body: NewAdjustment) -> Answer<json::Adj
         reason: checked_reason(&body.reason)?,
     };
     let answer = call.client.with_labels(subject.labels()).adjust(&adjust).await;
-    let answer = answer.map_err(|error| Problem::from_repeatable_change(error, adjust.id))?;
+    let answer =
+        answer.map_err(|error| Problem::from_repeatable_change(error, adjust.id, body.id.is_none()))?;
     Ok(json::Adjustment::of(answer.revision, &answer.adjustment.unwrap_or_default()))
 }
 

@@ -130,6 +130,7 @@ pub(super) async fn reverse(
         Some(named) => Some(fields::amounts("amounts", &named, &*call.require_plan().await?)?.into()),
         None => None,
     };
+    let is_of_key = id.is_none();
     let id = call.choose_change_id(id.as_deref(), key.as_deref(), None)?;
     let booking = call.parse_path_name::<ReservationId>("id")?.to_string();
     let actor = call.actor()?.to_string();
@@ -139,6 +140,6 @@ pub(super) async fn reverse(
         .client
         .reverse(request.clone())
         .await
-        .map_err(|error| Problem::from_repeatable_change(error, id))?;
+        .map_err(|error| Problem::from_repeatable_change(error, id, is_of_key))?;
     Ok(Reversal::of(&request, &answer))
 }

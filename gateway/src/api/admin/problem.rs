@@ -15,9 +15,13 @@ pub(super) type Answer<T = Response> = Result<T, Problem>;
 pub(super) struct Problem(ErrorAnswer);
 
 impl Problem {
-    /// The failure of a change that has an id. With that id, a repeated request cannot book twice.
-    pub(super) fn from_repeatable_change(error: CallError, id: impl ToString) -> Problem {
+    /// The failure of a change that has an id. With that id, a repeated request cannot book twice. `is_of_key`: the
+    /// caller has named no id, so only its idempotency key can be in use.
+    pub(super) fn from_repeatable_change(error: CallError, id: impl ToString, is_of_key: bool) -> Problem {
         match error {
+            _ if is_of_key && error.reason() == Some(ErrorReason::Conflict) => {
+                Problem(ErrorAnswer::key_conflict()).with("reason", ErrorReason::Conflict.as_str())
+            }
             CallError::Unknown(_) => Problem::from(error).with("id", id.to_string()),
             _ => error.into(),
         }

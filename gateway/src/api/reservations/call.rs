@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::header::EXPECT;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use holdfast_client::admission::engine::link::ledger_breaker::CallBarrier;
@@ -27,6 +27,7 @@ use super::problem;
 use super::receipt::Answered;
 use crate::answer::ErrorAnswer;
 use crate::api::{JsonApi, labels};
+use crate::http::idempotency_key;
 use crate::identity::Caller;
 use crate::limits::{KEY_BYTES_MAX, RESERVATION_BODY_BYTES_MAX};
 use crate::trace_id::trace_id;
@@ -54,7 +55,7 @@ pub(super) struct Call {
     /// From the header `traceparent`.
     pub(super) trace_id: Option<String>,
     /// The header `Idempotency-Key`.
-    key: Option<HeaderValue>,
+    key: Option<Vec<u8>>,
 }
 
 impl FromRequest<Arc<JsonApi>> for Call {
@@ -84,7 +85,7 @@ impl FromRequest<Arc<JsonApi>> for Call {
             body,
             wants_quota,
             trace_id,
-            key: head.headers.get("idempotency-key").cloned(),
+            key: idempotency_key::read(&head.headers).map(Vec::from),
         })
     }
 }
@@ -159,7 +160,7 @@ impl Call {
             return Err(problem::invalid(format!("Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes")));
         }
         let hashed = || hex::encode(Sha256::digest(header)).parse().ok();
-        Ok(header.to_str().ok().and_then(|text| text.parse().ok()).or_else(hashed))
+        Ok(str::from_utf8(header).ok().and_then(|text| text.parse().ok()).or_else(hashed))
     }
 
     /// The client for calls that the caller waits for.

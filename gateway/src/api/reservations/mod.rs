@@ -12,6 +12,7 @@ mod call;
 mod details;
 mod fields;
 mod ladder;
+mod lists;
 mod on_shard;
 mod operations;
 mod owners;
@@ -43,7 +44,9 @@ pub(crate) use self::problem::from_identity_error;
 use self::problem::{from_call_error, invalid};
 pub(super) use self::values::{Id, Name};
 use holdfast_client::admission::engine::policy::Policy;
-use holdfast_client::admission::engine::reports::{JournalOutcome, Origin, Settlement as WaitingSettlement};
+use holdfast_client::admission::engine::reports::{
+    JournalOutcome, Origin, Settlement as WaitingSettlement, Unheld, UsageReport,
+};
 
 use crate::answer::ErrorAnswer;
 use crate::config::{Method, PathRule};
@@ -56,9 +59,9 @@ pub(super) fn is_taken_by(rule: &PathRule) -> bool {
         || (rule.covers("/v1/usage") && rule.allowed_methods().contains(&Method::Post))
 }
 
-/// Whether a call of the gateway's own paths is a reserve.
+/// Whether a request to the gateway's own paths is a reserve, or a list that may have some.
 pub(crate) fn is_reserve(method: &axum::http::Method, path: &str) -> bool {
-    method == axum::http::Method::PUT && path.starts_with("/v1/reservations/")
+    (method == axum::http::Method::PUT && path.starts_with("/v1/reservations/")) || path == lists::PATH
 }
 
 impl Begin {
@@ -159,7 +162,7 @@ async fn settle(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer>
         // A separate task, so that the work continues if the caller hangs up.
         let settled = call.api.tasks.clone().spawn(async move {
             let used =
-                shard_reservation.settle(&call.api.reports, actual, estimated, &details, call.now_ms()).await;
+                shard_reservation.settle(&call.api.reports, actual, estimated, details, call.now_ms()).await;
             if let Some(used) = used.map_err(from_call_error)? {
                 let request = shard_reservation.request();
                 call.api.traffic.count_envoy_usage(request, used);
@@ -168,10 +171,11 @@ async fn settle(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer>
         });
         return settled.await.unwrap_or_else(|error| Err(problem::unknown_outcome(&error.to_string())));
     }
-    let outage_error = match settle_in_ledger(&call, id, OperationEnd { actual, estimated }, &details).await {
-        Err(error) if problem::is_outage(&error) => error,
-        decided => return decided,
-    };
+    let outage_error =
+        match settle_in_ledger(&call, id, OperationEnd { actual, estimated }, details.clone()).await {
+            Err(error) if problem::is_outage(&error) => error,
+            decided => return decided,
+        };
     Err(settle_after_outage(&call, id, OperationEnd { actual, estimated }, details, outage_error).await)
 }
 
@@ -179,11 +183,12 @@ async fn settle(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer>
 async fn settle_in_ledger(
     call: &Call,
     id: holdfast_client::ReservationId,
-    OperationEnd { actual, estimated }: OperationEnd,
-    details: &Details,
+    OperationEnd { mut actual, estimated }: OperationEnd,
+    mut details: Details,
 ) -> Result<Response, ErrorAnswer> {
     let owner = call.require_ownership(id).await?;
-    let client = call.client().with_details(details.clone());
+    let unheld = Unheld::split_off(id, &owner.reserved, &mut actual, &mut details);
+    let client = call.client().with_details(details);
     let settled = match owner.operation {
         Some(operation) => {
             let settle = Settle { id, operation, actual, estimated };
@@ -195,6 +200,7 @@ async fn settle_in_ledger(
     call.note_end(id);
     let request = owner.original.as_ref().map(|original| &original.0);
     call.count(&decided, request.and_then(|request| request.model.as_ref()));
+    call.report_unheld(&decided, owner.original, unheld).await?;
     Ok(call.answer(&decided))
 }
 
@@ -217,10 +223,8 @@ async fn settle_after_outage(
     // An id that this gateway has never seen may be on another gateway's shard. The settlement is kept, but the caller
     // gets no promise that it will be booked.
     let is_tentative = cached_owner.is_none() && api.reports.may_be_on_other_shard(id);
-    let original = cached_owner.and_then(|owner| owner.original).map(|original| {
-        let (request, labels) = Arc::unwrap_or_clone(original);
-        Box::new(api.reports.new_report(request, labels, None, Origin::CallerOverrun, Details::NONE))
-    });
+    let original =
+        cached_owner.and_then(|owner| owner.original).map(|original| Box::new(call.as_report(original)));
     let waiting = WaitingSettlement {
         id,
         tenant,
@@ -295,15 +299,18 @@ async fn renew(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer> 
 
 /// `POST /v1/reservations/{id}/correct`
 async fn correct(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer> {
-    let Correction { used, reason, details } = read(&call.body)?;
-    let client = call.client().with_details(call.details(details, &used.0)?);
+    let Correction { mut used, reason, details } = read(&call.body)?;
+    let mut details = call.details(details, &used.0)?;
     let reason = reason.as_deref().map(checked_reason).transpose();
     let reason = reason.map_err(|error| invalid(error.to_string()))?;
     if let Some(shard_reservation) = call.find_on_shard(id).await {
         return Err(from_call_error(shard_reservation.not_correctable()));
     }
-    call.require_ownership(id).await?;
+    let owner = call.require_ownership(id).await?;
+    let unheld = Unheld::split_off(id, &owner.reserved, &mut used.0, &mut details);
+    let client = call.client().with_details(details);
     let decided = call.ask(client.correct_by_id(id, used.0)).await.map_err(from_call_error)?;
+    call.report_unheld(&decided, owner.original, unheld.map(|unheld| unheld.of_correction(id))).await?;
     tracing::debug!(%id, reason, "a caller has corrected its settlement");
     Ok(call.answer(&decided))
 }
@@ -327,6 +334,25 @@ impl Call {
         }
         let user = user.map(|user| user.as_str());
         Ok(self.ask(self.client().quota_of_reservation(tenant.as_str(), user, id)).await?.lines)
+    }
+
+    /// The request of a reservation, in the form that the journal keeps.
+    fn as_report(&self, original: owners::OriginalRequest) -> UsageReport {
+        let (request, labels) = Arc::unwrap_or_clone(original);
+        self.api.reports.new_report(request, labels, None, Origin::CallerOverrun, Details::NONE)
+    }
+
+    /// Books the units that a reservation has not held, after the ledger has taken the rest.
+    async fn report_unheld(
+        &self,
+        decided: &Decided,
+        original: Option<owners::OriginalRequest>,
+        unheld: Option<Unheld>,
+    ) -> Result<(), ErrorAnswer> {
+        let (Done::Receipt(receipt), Some(unheld)) = (&decided.done, unheld) else { return Ok(()) };
+        let original = original.map(|original| self.as_report(original));
+        let is_booked = self.api.reports.report_unheld(receipt, original.as_ref(), unheld).await;
+        is_booked.ok_or_else(|| problem::unknown_outcome("the units that were not held are not booked yet"))
     }
 
     /// Caches the owner of the reservation in an answer.

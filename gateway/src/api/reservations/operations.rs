@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::routing::{MethodRouter, get, post, put};
+use axum::{Extension, Router};
 use serde_json::{Value, json};
 
 use super::bodies::{Begin, Correction, NewReservation, Nothing, Renewal, Settlement, UsageReport};
+use super::lists::{self, ListedRoutes};
 use super::problem::ReservationProblem;
 use super::receipt::Answered;
 use super::{correct, release, renew, reports, reserving, settle, show, start};
@@ -98,12 +99,18 @@ const PROBLEMS: &[(&str, &str)] = &[
 ];
 
 pub(in crate::api) fn routes() -> Router<Arc<JsonApi>> {
+    single_routes().route(lists::PATH, post(lists::run).layer(Extension(Arc::new(ListedRoutes::default()))))
+}
+
+/// The routes of all calls that a list may have.
+pub(super) fn single_routes() -> Router<Arc<JsonApi>> {
     operations().into_iter().fold(Router::new(), |router, Operation { route, handler, .. }| {
         router.route(route.rsplit(' ').next().unwrap_or_default(), handler)
     })
 }
 
 pub(in crate::api) fn describe(all: &mut Description) {
+    lists::describe(all);
     for Operation { id, route, summary, body, never, .. } in operations() {
         let mut entry = all.add(id, route, summary);
         if route.contains("{id}") {

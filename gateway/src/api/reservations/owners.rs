@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::NamedRequest;
-use holdfast_client::{CallError, Decided, Done, ErrorReason, Receipt, SentLabels};
+use holdfast_client::{Amounts, CallError, Decided, Done, ErrorReason, Receipt, SentLabels};
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::ids::{OperationId, TenantId, UserId};
 use holdfast_proto::ledger::record::Subject;
@@ -43,6 +43,8 @@ impl EndedIds {
 #[derive(Clone, Debug)]
 pub(super) struct Ownership {
     pub(super) subject: Arc<Subject>,
+    /// Only its units matter, which never change.
+    pub(super) reserved: Amounts,
     /// The operation that the reservation was started with. It never changes. `None` if the reservation may have been started
     /// elsewhere in the meantime.
     pub(super) operation: Option<OperationId>,
@@ -72,7 +74,7 @@ impl Owners {
     pub(super) fn note(&self, receipt: &Receipt, original: Option<OriginalRequest>) -> Ownership {
         let subject = Arc::clone(&receipt.hold.subject);
         let operation = receipt.operation.clone();
-        let ownership = Ownership { subject, operation, original };
+        let ownership = Ownership { subject, reserved: receipt.reserved, operation, original };
         self.by_id.insert(receipt.id, ownership.clone());
         ownership
     }

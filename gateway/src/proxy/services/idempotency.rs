@@ -48,7 +48,7 @@ impl Key {
         labels: &SentLabels,
         bytes: &[u8],
     ) -> Result<Option<Key>, ErrorAnswer> {
-        let Some(key) = head.headers.get("idempotency-key") else { return Ok(None) };
+        let Some(key) = crate::http::idempotency_key::read(&head.headers) else { return Ok(None) };
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
             return Err(ErrorAnswer::invalid(&format!(
                 "Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes"
@@ -59,7 +59,7 @@ impl Key {
             name.update((part.len() as u64).to_le_bytes());
             name.update(part);
         }
-        name.update(key.as_bytes());
+        name.update(key);
         let mut content = Sha256::new();
         // Methods and addresses contain no spaces, so the parts cannot be confused.
         content.update(format!("{} {} ", head.method, head.uri));

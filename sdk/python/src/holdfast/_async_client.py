@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import os
+import ssl
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import Any, Self, TypeVar
 from weakref import WeakValueDictionary
 
 from ._calls import Deadline, Pause, Receipt, Reply, Request, Send, Step, Steps, cancel, submit
@@ -16,21 +17,18 @@ from ._errors import HoldfastError, Unknown
 from ._gateways import Gateways, parse_urls
 from ._held import Held, insist, is_undecided, log
 from ._http import (
+    CONNECTIONS_MAX,
     DEADLINE_S,
+    LINE_CONNECTIONS_MAX,
     NO_CONNECTION,
     RESERVES_PER_TENANT_MAX,
-    HttpxSender,
-    count_connections,
-    count_line_connections,
-    needs_httpx,
-    settings,
+    File,
+    make_settings,
 )
+from ._joining import JoiningSender
 from ._reports import Reporting
 from ._requests import Details, Labels, Name, Reserving, checked, encode_subject, read_report, read_rows
 from ._tenants import Balance, change_tier, decode_balance, grant_amount, read_balance
-
-if TYPE_CHECKING:
-    from ._aiohttp import AiohttpSender
 
 T = TypeVar("T")
 
@@ -38,17 +36,14 @@ T = TypeVar("T")
 class _Loop:
     """What a client has for one event loop of one process. Connections and tasks work in no other."""
 
-    def __init__(
-        self, urls: list[str], settings: dict[str, Any], deadline: float, sender: HttpxSender | AiohttpSender
-    ) -> None:
+    def __init__(self, urls: list[str], deadline: float, sender: JoiningSender) -> None:
         self.gateways = Gateways(urls, deadline)
         self.sender = sender
         self.ends: set[asyncio.Task[None]] = set()
         self.probe: asyncio.Task[None] | None = None
-        self._line = asyncio.Semaphore(count_line_connections(settings))
+        self._line = asyncio.Semaphore(LINE_CONNECTIONS_MAX)
         self._by_tenant: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
-        # httpx's own queue costs time for each waiting request at each event, so a long one stalls the loop.
-        self._connections = asyncio.Semaphore(count_connections(settings))
+        self._connections = asyncio.Semaphore(CONNECTIONS_MAX)
 
     async def do(self, step: Step) -> Reply:
         if isinstance(step, Pause):
@@ -59,7 +54,9 @@ class _Loop:
         if step.is_in_line:
             share = self._line
         elif tenant is not None:
-            share = self._by_tenant.setdefault(tenant, asyncio.Semaphore(RESERVES_PER_TENANT_MAX))
+            share = self._by_tenant.get(tenant) or self._by_tenant.setdefault(
+                tenant, asyncio.Semaphore(RESERVES_PER_TENANT_MAX)
+            )
         else:
             return await self._send_in_turn(step, gives_up_at)
         async with share:
@@ -83,7 +80,7 @@ class _Loop:
 
 
 class AsyncClient:
-    """As `Client`, for asyncio. It uses aiohttp. With `options`, which go to `httpx.AsyncClient`, or a proxy, it uses httpx."""
+    """As `Client`, for asyncio. Calls that are ready together go to the gateway in one request."""
 
     def __init__(
         self,
@@ -91,19 +88,17 @@ class AsyncClient:
         key: str | None = None,
         *,
         deadline: float = DEADLINE_S,
-        **options: Any,
+        ca: File | ssl.SSLContext | None = None,
+        cert: File | tuple[File, File] | None = None,
+        proxy: str | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> None:
         self._urls = parse_urls(url)
-        self._settings = settings(self._urls, key, options)
-        self._make_sender: type[HttpxSender | AiohttpSender] = HttpxSender
-        if needs_httpx(self._urls, options):
-            # Wrong options should fail now, and not at the first request.
-            HttpxSender(self._settings)
-        else:
-            # The import takes long, and programs with only a `Client` do not need it.
-            from ._aiohttp import AiohttpSender  # noqa: PLC0415
+        self._settings = make_settings(self._urls, key, ca=ca, cert=cert, proxy=proxy, headers=headers)
+        # The import takes long, and programs with only a `Client` do not need it.
+        from ._aiohttp import AiohttpSender  # noqa: PLC0415
 
-            self._make_sender = AiohttpSender
+        self._make_sender = AiohttpSender
         self._seconds = deadline
         self._clock = Clock()
         self._loops: dict[tuple[int, asyncio.AbstractEventLoop], _Loop] = {}
@@ -115,7 +110,7 @@ class AsyncClient:
             for closed in [other for other in list(self._loops) if other[1].is_closed()]:
                 self._loops.pop(closed, None)
             self._loops[key] = _Loop(
-                self._urls, self._settings, self._seconds, self._make_sender(self._settings)
+                self._urls, self._seconds, JoiningSender(self._make_sender(self._settings))
             )
         return self._loops[key]
 
@@ -236,7 +231,7 @@ class AsyncClient:
         return await self._submit(grant_amount(tenant, limit, amount, key, reason))
 
     async def close(self) -> None:
-        """Waits for reservations that the client still ends in the background, and closes the connections."""
+        """Waits for reservations that the client still ends in the background, and closes the connections until the next call."""
         deadline = Deadline(self._seconds)
         # An end that fails begins another one.
         while self._loop.ends and deadline.left > 0:
@@ -247,7 +242,9 @@ class AsyncClient:
             task.cancel()
         if self._loop.probe is not None:
             self._loop.probe.cancel()
-        await self._loop.sender.close()
+        sender = self._loop.sender
+        del self._loops[os.getpid(), asyncio.get_running_loop()]
+        await sender.close()
 
     async def __aenter__(self) -> Self:
         return self
@@ -307,9 +304,7 @@ class Reserve:
             if not breaker.allows_attempts and (loop.probe is None or loop.probe.done()):
                 loop.probe = asyncio.create_task(client._run(breaker.probe()))
             raise
-        reservation = AsyncReservation(client, receipt, client._seconds, is_repeated=reserving.is_repeated)
-        reservation._subject = reserving.subject
-        return reservation
+        return AsyncReservation(client, receipt, client._seconds, is_repeated=reserving.is_repeated)
 
     def _make_urgent(self) -> Self:
         """For a reserve that a service's caller waits for."""
@@ -336,7 +331,7 @@ class AsyncReservation(Held):
     def __init__(
         self, client: AsyncClient, receipt: Receipt, seconds: float, *, is_repeated: bool = False
     ) -> None:
-        super().__init__(client, receipt, seconds, is_repeated=is_repeated)
+        super().__init__(client._clock, receipt, seconds, is_repeated=is_repeated)
         self._client = client
         self._renewal: asyncio.TimerHandle | asyncio.Task[None] | None = None
 

@@ -90,12 +90,13 @@ class Answer:
 
     status: int
     headers: Mapping[str, str]
-    body: bytes
+    document: dict[str, Any]
+    """Empty if the body is no JSON object."""
 
     @property
     def is_overload(self) -> bool:
         """Whether the gateway or the ledger is up, but too busy for this request."""
-        return self.status == 503 and _object(self.body).get("reason") == OVERLOADED
+        return self.status == 503 and self.document.get("reason") == OVERLOADED
 
     @property
     def is_by_shard(self) -> bool:
@@ -187,7 +188,9 @@ def submit(request: Request, deadline: Deadline, wait: Wait | None = None) -> St
 def _with_wait(request: Request, wait: Wait | None) -> Request:
     """The ledger does not compare these fields, so they may differ between the attempts of one id."""
     fields = wait.fields() if wait is not None and request.kind == "reserve" else {}
-    return replace(request, body=encode({**_object(request.body or b""), **fields})) if fields else request
+    return (
+        replace(request, body=encode({**parse_object(request.body or b""), **fields})) if fields else request
+    )
 
 
 def _covers_earlier_attempts(
@@ -229,6 +232,8 @@ def cancel(id: str, seconds: float) -> Steps[Receipt]:
     return (yield from submit(post(id, "settle", {"used": NOTHING}), Deadline(seconds)))
 
 
+_ENCODER = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
+
 NOTHING = {"requests": 0, "tokens": 0, "micros": 0}
 
 
@@ -245,7 +250,7 @@ def change(id: str, path: str, document: Mapping[str, object]) -> Request:
 def encode(document: Mapping[str, object]) -> bytes:
     """As JSON, without members that are None."""
     given = {name: value for name, value in document.items() if value is not None}
-    return json.dumps(given, ensure_ascii=False, separators=(",", ":")).encode()
+    return _ENCODER.encode(given).encode()
 
 
 def _judge(request: Request, reply: Reply) -> Receipt | HoldfastError:
@@ -256,7 +261,7 @@ def _judge(request: Request, reply: Reply) -> Receipt | HoldfastError:
         if reply.was_sent:
             return Unknown(reply.why, id=id)
         return Unavailable(reply.why, id=id, reason=OVERLOADED if reply.is_overload else "UNREACHABLE")
-    document = _object(reply.body)
+    document = reply.document
     if reply.status in range(200, 300):
         if request.is_answered_by(document):
             return document
@@ -266,7 +271,7 @@ def _judge(request: Request, reply: Reply) -> Receipt | HoldfastError:
         return {
             "id": id,
             "journaled": True,
-            "estimated": _object(request.body or b"").get("estimated", False),
+            "estimated": parse_object(request.body or b"").get("estimated", False),
         }
     reason, effect = document.get("reason"), document.get("effect")
     reason = reason if isinstance(reason, str) else None
@@ -288,7 +293,8 @@ def _judge(request: Request, reply: Reply) -> Receipt | HoldfastError:
     )
 
 
-def _object(body: bytes) -> dict[str, Any]:
+def parse_object(body: bytes) -> dict[str, Any]:
+    """Proxies send other texts than JSON, and some answers are cut off."""
     try:
         document = json.loads(body)
     except ValueError:

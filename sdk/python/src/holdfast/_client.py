@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import os
+import ssl
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Self, TypeVar
-
-import httpx
 
 from ._background import Background
 from ._calls import Deadline, Pause, Receipt, Reply, Request, Send, Step, Steps, cancel, submit
@@ -17,15 +16,8 @@ from ._clock import Clock
 from ._errors import HoldfastError, Unknown
 from ._gateways import Gateways, parse_urls
 from ._held import Held, insist, is_undecided, log
-from ._http import (
-    DEADLINE_S,
-    NO_CONNECTION,
-    answer_of,
-    arguments,
-    count_line_connections,
-    no_answer,
-    settings,
-)
+from ._http import DEADLINE_S, LINE_CONNECTIONS_MAX, NO_CONNECTION, File, Settings, make_settings
+from ._httpx import HttpxSender
 from ._reports import Reporting
 from ._requests import Details, Labels, Name, Reserving, checked, encode_subject, read_report, read_rows
 from ._tenants import Balance, change_tier, decode_balance, grant_amount, read_balance
@@ -36,11 +28,11 @@ T = TypeVar("T")
 class _Process:
     """What a client has for one process. A forked process that shared a connection would read the other's answers."""
 
-    def __init__(self, urls: list[str], settings: dict[str, Any], deadline: float) -> None:
+    def __init__(self, urls: list[str], settings: Settings, deadline: float) -> None:
         self.gateways = Gateways(urls, deadline)
-        self.http = httpx.Client(**settings)
+        self.sender = HttpxSender(settings)
         self.background = Background(self.do)
-        self._line = threading.Semaphore(count_line_connections(settings))
+        self._line = threading.Semaphore(LINE_CONNECTIONS_MAX)
 
     def do(self, step: Step) -> Reply:
         if isinstance(step, Pause):
@@ -58,11 +50,7 @@ class _Process:
     def _send(self, step: Send) -> Reply:
         url = self.gateways.choose(step.request)
         sent_at = time.monotonic()
-        try:
-            response = self.http.request(**arguments(url, step))
-        except httpx.RequestError as error:
-            return self.gateways.note(step.request, url, no_answer(error), sent_at)
-        return self.gateways.note(step.request, url, answer_of(response), sent_at)
+        return self.gateways.note(step.request, url, self.sender.send(url, step), sent_at)
 
 
 class Client:
@@ -70,7 +58,10 @@ class Client:
 
     `url` is the gateway's address, or a list of several. `key` comes from `holdfast key create`.
     By default they are the variables HOLDFAST_URL and HOLDFAST_API_KEY. `deadline` is the time
-    that a call may take, in seconds, retries included. `options` go to `httpx.Client`.
+    that a call may take, in seconds, retries included.
+
+    `ca` is the file of the gateway's certificate authority. `cert` is the file with the client's certificate and key, or a pair
+    of files. `proxy` replaces the one of the environment, and `headers` go with every request.
     """
 
     def __init__(
@@ -79,10 +70,13 @@ class Client:
         key: str | None = None,
         *,
         deadline: float = DEADLINE_S,
-        **options: Any,
+        ca: File | ssl.SSLContext | None = None,
+        cert: File | tuple[File, File] | None = None,
+        proxy: str | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> None:
         self._urls = parse_urls(url)
-        self._settings = settings(self._urls, key, options)
+        self._settings = make_settings(self._urls, key, ca=ca, cert=cert, proxy=proxy, headers=headers)
         self._seconds = deadline
         self._clock = Clock()
         self._processes = {os.getpid(): _Process(self._urls, self._settings, deadline)}
@@ -166,9 +160,7 @@ class Client:
             if not breaker.allows_attempts:
                 self._process.background.put_once(("probe", ""), breaker.probe())
             raise
-        reservation = Reservation(self, receipt, self._seconds, is_repeated=reserving.is_repeated)
-        reservation._subject = subject
-        return reservation
+        return Reservation(self, receipt, self._seconds, is_repeated=reserving.is_repeated)
 
     def get(self, id: str) -> Reservation:
         """The reservation with this id, for example to go on with the work of another process."""
@@ -240,10 +232,11 @@ class Client:
         return self._submit(grant_amount(tenant, limit, amount, key, reason))
 
     def close(self) -> None:
-        """Waits for reservations that the client still ends in the background, and closes the connections."""
+        """Waits for reservations that the client still ends in the background, and closes the connections until the next call."""
         for _, id in self._process.background.finish(self._seconds):
             log.warning("the client was closed while a reservation may still hold its amounts: %s", id)
-        self._process.http.close()
+        if process := self._processes.pop(os.getpid(), None):
+            process.sender.close()
 
     def __enter__(self) -> Self:
         return self
@@ -273,7 +266,7 @@ class Reservation(Held):
     def __init__(
         self, client: Client, receipt: Receipt, seconds: float, *, is_repeated: bool = False
     ) -> None:
-        super().__init__(client, receipt, seconds, is_repeated=is_repeated)
+        super().__init__(client._clock, receipt, seconds, is_repeated=is_repeated)
         self._client = client
         self._is_renewed = False
 

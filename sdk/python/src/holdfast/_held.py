@@ -4,13 +4,12 @@ import functools
 import logging
 import time
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol
+from typing import Any
 
 from ._amounts import encode_usage
 from ._calls import ENDED, NOTHING, Deadline, Pause, Receipt, Request, Steps, cancel, post, submit
 from ._clock import Clock
 from ._errors import HoldfastError, Invalid, Unavailable, Unknown
-from ._reports import Reporting
 from ._requests import Details, details_of, milliseconds, start_of
 
 log = logging.getLogger("holdfast")
@@ -27,25 +26,13 @@ COUNTED_BY_THEMSELVES = frozenset({"requests", "slots"})
 """Units whose usage is known without a report."""
 
 
-class Owner(Protocol):
-    """What a reservation needs of its client."""
-
-    _clock: Clock
-
-    def _end_later(self, id: str, end: Callable[[], Steps[Any]]) -> None: ...
-
-
 class Held:
     """What `Reservation` and `AsyncReservation` share."""
 
-    def __init__(self, owner: Owner, receipt: Receipt, seconds: float, *, is_repeated: bool = False) -> None:
-        self._owner = owner
-        self._subject: Mapping[str, object] | None = None
-        """What a report needs. None if another client has reserved."""
-        self._unheld: dict[str, int] = {}
-        """Usage of units that are not held. The ledger refuses it in a settlement, so it follows as a report."""
-        self._unheld_details: Details | None = None
-        self._reported: dict[str, int] = {}
+    def __init__(self, clock: Clock, receipt: Receipt, seconds: float, *, is_repeated: bool = False) -> None:
+        self._clock = clock
+        self._unheld: dict[str, dict[str, int]] = {}
+        """By step, the usage of units that are not held. The gateway books it as reports, which no receipt shows."""
         self._receipt = receipt
         self._seconds = seconds
         self._end: Request | None = None
@@ -101,7 +88,8 @@ class Held:
     def used_units(self) -> int | None:
         """How much of the plan's own unit was booked. None until the reservation is settled."""
         actual = self._receipt.get("actual")
-        return None if actual is None else int(actual.get("tokens", self._reported.get("tokens", 0)))
+        unheld = sum(used.get("tokens", 0) for used in self._unheld.values())
+        return None if actual is None else int(actual.get("tokens", unheld))
 
     @property
     def has_ended(self) -> bool:
@@ -152,48 +140,14 @@ class Held:
         members: Mapping[str, object],
         details: Details | None,
     ) -> Steps[None]:
-        """Books the held units with a step of the reservation, and the others as a report."""
-        units = [unit for unit in ("tokens", "micros") if used.get(unit) and unit not in self.reserved]
-        self._unheld = {unit: used.pop(unit) for unit in units if self._subject is not None}
-        document = {"used": used, **members}
-        if "tokens" in self._unheld:
-            # The details describe the tokens.
-            self._unheld_details = details_of(details) or self._details
-            yield from send(post(self.id, step, document))
-        else:
-            yield from self._described(send, step, document, details)
-        yield from self._report_unheld()
-
-    def _report_unheld(self) -> Steps[None]:
-        """Reports what no earlier call has reported. Without an outcome, the client goes on in the background."""
-        more = {unit: amount - self._reported.get(unit, 0) for unit, amount in self._unheld.items()}
-        more = {unit: amount for unit, amount in more.items() if amount > 0}
-        if not more or self._subject is None:
-            return
-        self._reported.update({unit: self._unheld[unit] for unit in more})
-        _warn_of_unheld()
-        report = Reporting(self._owner._clock, self._subject, {**more, "requests": 0}, self._unheld_details)
-        is_over = False
-        try:
-            if not self._receipt.get("journaled"):
-                yield from self._submit_report(report)
-                is_over = True
-        except HoldfastError as error:
-            is_over = not is_undecided(error)
-            if is_over:
-                raise
-        finally:
-            if not is_over:
-                self._owner._end_later(report.id, lambda: self._submit_report(report))
-
-    def _submit_report(self, report: Reporting) -> Steps[None]:
-        try:
-            yield from report.steps(self._seconds)
-        except Invalid as error:
-            if not report.drop_details():
-                raise
-            log.warning("the reservation %s is booked without its details: %s", self.id, error)
-            yield from report.steps(self._seconds)
+        """In a correction, the gateway adds the units that are not held to those of the settlement. So it gets the difference."""
+        held = self._receipt.get("reserved") or {}
+        settled = self._unheld.get("settle", {}) if step == "correct" else {}
+        units = [unit for unit in ("tokens", "micros") if used.get(unit) and unit not in held]
+        self._unheld[step] = {unit: max(used[unit] - settled.get(unit, 0), 0) for unit in units}
+        if units:
+            _warn_of_unheld()
+        return self._described(send, step, {"used": {**used, **self._unheld[step]}, **members}, details)
 
     def _described(
         self,
@@ -244,7 +198,6 @@ class Held:
             return
         if self._end is not None:
             yield from self._submit(self._end)
-            yield from self._report_unheld()
         elif self.state == "RESERVED" and self._may_be_started:
             # The start has no outcome, so its work did not begin.
             self._receipt = {**self._receipt, **(yield from cancel(self.id, self._seconds))}
@@ -277,7 +230,7 @@ class Held:
         ends_at = self._receipt.get("expires_at_ms", 0) / 1000
         began = (self._receipt.get("started_at_ms") or self._receipt.get("reserved_at_ms") or 0) / 1000
         # Another process may have renewed it for hours. The clock is only about right.
-        seconds = min(ends_at - began, max(ends_at - self._owner._clock.now(), RENEWED_FOR_MIN_S))
+        seconds = min(ends_at - began, max(ends_at - self._clock.now(), RENEWED_FOR_MIN_S))
         while seconds > 0:
             yield Pause(seconds * RENEW_SHARE)
             if self.has_ended or self._end is not None:

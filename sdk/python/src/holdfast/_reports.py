@@ -43,7 +43,3 @@ class Reporting:
                     raise
                 self.id = self._clock.new_id()
         raise AssertionError
-
-    def drop_details(self) -> bool:
-        """Returns whether it had some."""
-        return self._document.pop("details", None) is not None

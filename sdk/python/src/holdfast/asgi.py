@@ -34,6 +34,9 @@ Of = Callable[[Scope], T | Awaitable[T]]
 WriteRefusal = Callable[[HoldfastError, Scope], App | Awaitable[App | None] | None]
 """Starlette's responses are applications."""
 
+PAYER = "holdfast.payer"
+"""The key of the scope that has the tenant and the route of the request's reservation."""
+
 TOLD = ("retry-after", "x-should-retry", "ratelimit", "x-ratelimit-", "x-quota-")
 
 
@@ -72,8 +75,8 @@ class Limits:
     - `tenant` names who pays. A request without a tenant (None) is not counted.
     - `user`, `labels`, `route` and `amounts` say more about the request. By default there is no user and no label, the route is
       `http`, and the request counts as one.
-    - `free` says which responses cost only one request, unless the application states a usage: `lambda status: status >= 400`.
-      The status that was sent decides. An exception before the response counts as 500.
+    - `free` says which responses cost only one request, unless the application states a usage. By default those with a status
+      from 400. The status that was sent decides. An exception before the response counts as 500.
     - `open=True` lets requests pass uncounted while the limits cannot be checked. Otherwise they get 503.
     - `wait` is how many seconds a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it.
     - `refusal` gets the error and the scope of a refused request, and returns your own response, or None for the usual one.
@@ -92,7 +95,7 @@ class Limits:
         labels: Of[Labels] = lambda _: {},
         route: Of[str] = lambda _: "http",
         amounts: Of[Mapping[str, float]] = lambda _: {},
-        free: Callable[[int], bool] | None = None,
+        free: Callable[[int], bool] | None = lambda status: status >= 400,
         open: bool = False,
         wait: float | None = None,
         refusal: WriteRefusal = lambda *_: None,
@@ -123,7 +126,10 @@ class Limits:
     async def _serve(self, scope: Scope, inbox: Inbox, send: Send) -> None:
         try:
             tenant = await _value(self._tenant(scope))
-            reservation = Uncounted() if tenant is None else await self._reserve(tenant, scope, inbox)
+            payer = None if tenant is None else (tenant, await _value(self._route(scope)))
+            # A request may pass this middleware again in a mounted application. It has one reservation.
+            is_new = payer is not None and payer != scope.get(PAYER)
+            reservation = await self._reserve(payer, scope, inbox) if payer and is_new else Uncounted()
         except HoldfastError as error:
             if not is_for_caller(error):
                 raise
@@ -131,10 +137,12 @@ class Limits:
             return
         if reservation is None:
             return
-        scope.setdefault("state", {})["holdfast"] = reservation
+        if PAYER not in scope or not isinstance(reservation, Uncounted):
+            scope.setdefault("state", {})["holdfast"] = reservation
         if isinstance(reservation, Uncounted):
             await self._app(scope, inbox.receive, send)
             return
+        scope[PAYER] = payer
         async with reservation:
             exchange = Exchange(inbox.receive, _adding(reservation.headers, send))
             try:
@@ -147,9 +155,12 @@ class Limits:
                 if self._free is not None and exchange.status is not None and self._free(exchange.status):
                     reservation._waive_hold()
 
-    async def _reserve(self, tenant: Name, scope: Scope, inbox: Inbox) -> AsyncReservation | Uncounted | None:
+    async def _reserve(
+        self, payer: tuple[Name, str], scope: Scope, inbox: Inbox
+    ) -> AsyncReservation | Uncounted | None:
         """None if the caller has left during a wait."""
-        user, route = await _value(self._user(scope)), await _value(self._route(scope))
+        tenant, route = payer
+        user = await _value(self._user(scope))
         labels = await _value(self._labels(scope))
         amounts: dict[str, Any] = {**await _value(self._amounts(scope))}
         try:

@@ -15,6 +15,7 @@ pub mod runs;
 mod settlements;
 mod settling;
 pub mod traffic;
+mod unheld;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -37,6 +38,7 @@ use self::settlements::Settlements;
 pub use self::settlements::{JournalOutcome, Settlement};
 pub(crate) use self::settling::envoy_operation;
 pub use self::settling::is_late_key;
+pub use self::unheld::Unheld;
 
 use crate::admission::engine::journal::{Entry, Journal};
 use crate::admission::engine::limits::{

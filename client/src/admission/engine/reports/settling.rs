@@ -5,13 +5,13 @@
 //! Only the settlement of a hold that the gateway made for Envoy has the field `report` set.
 
 use holdfast_proto::ledger::command::{Settle, Start};
-use holdfast_proto::ledger::ids::OperationId;
+use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
 use holdfast_proto::ledger::plan::OnUnavailable;
 
 use super::from_receipt::rebuild_request;
-use super::{JournalOutcome, LostUsage, Origin, Reports, Settlement, UsageReport, is_transient};
+use super::{JournalOutcome, LostUsage, Origin, Reports, Settlement, Unheld, UsageReport, is_transient};
 use crate::core::OperationEnd;
-use crate::core::wallet::used_amounts;
+use crate::core::wallet::{take_unheld, used_amounts};
 use crate::usage::Details;
 use crate::{
     Amounts, CallError, Command, Decided, Done, ErrorReason, FieldError, Receipt, ReservationId, State, Unit,
@@ -22,7 +22,13 @@ const LATE_KEY_PREFIX: &str = "late.";
 
 /// Whether gateways need this key for a late report. A caller who took it first would prevent that report.
 pub fn is_late_key(key: &str) -> bool {
-    key.strip_prefix(LATE_KEY_PREFIX).is_some_and(|id| id.parse::<ReservationId>().is_ok())
+    let id = key.strip_prefix(LATE_KEY_PREFIX).and_then(|rest| rest.split('.').next());
+    id.is_some_and(|id| id.parse::<ReservationId>().is_ok())
+}
+
+/// `suffix` is empty, or begins with a dot.
+pub(super) fn late_key(id: ReservationId, suffix: &str) -> Option<IdempotencyKey> {
+    format!("{LATE_KEY_PREFIX}{id}{suffix}").parse().ok()
 }
 
 /// The operation id of all holds of Envoy. The port for Envoy may be open to everybody, so it may settle only
@@ -32,7 +38,7 @@ pub(crate) fn envoy_operation() -> Option<OperationId> {
 }
 
 /// How an attempt has ended, if the ledger has refused nothing.
-enum Progress {
+pub(super) enum Progress {
     Finished,
     /// The reservation has yet to start or to expire, or the ledger does not take the report now.
     Waiting,
@@ -161,14 +167,22 @@ impl Reports {
                 actual.set(unit, actual.get(unit).or(receipt.reserved.get(unit)));
             }
         }
+        let mut details = details.clone();
+        let unheld = Unheld::split_off(*id, &receipt.reserved, &mut actual, &mut details);
         let settle = Command::Settle(Settle { id: *id, operation, actual, estimated: *estimated });
         if let Decided { done: Done::Receipt(ended), revision, .. } =
-            client.with_details(details.clone()).submit(settle).await?
+            client.with_details(details).submit(settle).await?
             && ended.ended_revision == Some(revision)
             && let Some(used) = ended.actual
         {
             let model = report.as_ref().and_then(|usage| usage.report.request.model.as_ref());
             self.traffic.count_reported_usage(&subject.tenant, model, used);
+        }
+        let original = settlement.original.as_deref().or(report.as_deref());
+        if let Some(unheld) = unheld
+            && !self.report_unheld(&receipt, original, unheld).await
+        {
+            return Ok(Progress::Waiting);
         }
         Ok(Progress::Finished)
     }
@@ -198,22 +212,38 @@ impl Reports {
         &self,
         receipt: &Receipt,
         original: Option<&UsageReport>,
-        end: OperationEnd,
+        mut end: OperationEnd,
+        origin: Origin,
+        details: &Details,
+    ) -> Result<Progress, CallError> {
+        let unheld = take_unheld(&receipt.reserved, &mut end.actual).unwrap_or(Amounts::NONE);
+        let used = used_amounts(&receipt.reserved, &end.actual, end.estimated);
+        let mut amounts = used.map_err(|refusal| FieldError::new("used", refusal.to_string()))?;
+        amounts.set(Unit::Slots, None);
+        for (unit, used) in unheld.iter().filter(|(_, used)| *used > 0) {
+            amounts.set(unit, Some(used));
+        }
+        if !has_usage(&amounts) {
+            return Ok(Progress::Finished);
+        }
+        self.report_for_receipt(receipt, original, amounts, late_key(receipt.id, ""), origin, details).await
+    }
+
+    /// Books `amounts` on the limits of a reservation's request, unless a report has this key already.
+    pub(super) async fn report_for_receipt(
+        &self,
+        receipt: &Receipt,
+        original: Option<&UsageReport>,
+        amounts: Amounts,
+        key: Option<IdempotencyKey>,
         origin: Origin,
         details: &Details,
     ) -> Result<Progress, CallError> {
         let Some(policy) = self.policy.borrow().clone() else { return Ok(Progress::Waiting) };
-        let used = used_amounts(&receipt.reserved, &end.actual, end.estimated);
-        let mut amounts = used.map_err(|refusal| FieldError::new("used", refusal.to_string()))?;
-        amounts.set(Unit::Slots, None);
-        if !has_usage(&amounts) {
-            return Ok(Progress::Finished);
-        }
         let (request, labels) = match original {
             Some(original) => (original.named_request(), original.labels.clone()),
             None => rebuild_request(receipt, &policy)?,
         };
-        let key = format!("{LATE_KEY_PREFIX}{}", receipt.id).parse().ok();
         let mut usage = self.new_report(request.with_amounts(amounts), labels, key, origin, details.clone());
         self.drop_outdated_labels(&mut usage);
         match self.send(&usage.sender(&self.client), &usage).await {

@@ -6,7 +6,7 @@ use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
-use holdfast_client::admission::engine::reports::{Origin, Reports};
+use holdfast_client::admission::engine::reports::{Origin, Reports, Unheld};
 use holdfast_client::admission::engine::shards::{ShardRun, ShardStartError};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::{NamedRun, RunRefusal, used_amounts};
@@ -205,12 +205,13 @@ impl ShardReservation {
     pub(crate) async fn settle(
         &mut self,
         reports: &Reports,
-        reported: Amounts,
+        mut reported: Amounts,
         estimated: bool,
-        details: &Details,
+        mut details: Details,
         now_ms: u64,
     ) -> Result<Option<Amounts>, CallError> {
         let state = self.state;
+        let unheld = Unheld::split_off(self.id, &self.request.amounts_asked(), &mut reported, &mut details);
         let used = used_amounts(&self.request.amounts_asked(), &reported, estimated)
             .map_err(|refusal| convert_run_refusal(refusal, &self.wording))?;
         if state == State::Settled {
@@ -220,18 +221,22 @@ impl ShardReservation {
         let (Some(run), State::Started) = (&self.run, state) else {
             return Err(convert_refusal(Refusal::WrongState { state }));
         };
+        if let Some(unheld) = unheld {
+            let kept = reports.enqueue_unheld(&self.request, &self.labels, unheld).await;
+            kept.map_err(|full| CallError::Unavailable(full.into()))?;
+        }
         // Usage beyond the reserved amounts (the *overrun*) goes to the ledger as a separate report.
         let within = run
             .split_overrun(
                 reports,
                 OperationEnd { actual: reported, estimated },
                 Origin::CallerOverrun,
-                details,
+                &details,
             )
             .await;
         let within = within.map_err(|full| CallError::Unavailable(full.into()))?;
         if let Some(run) = self.run.take() {
-            run.end(within, details);
+            run.end(within, &details);
         }
         self.actual = Some(used);
         self.estimated = estimated;
