@@ -134,11 +134,14 @@ async fn units_that_were_not_held_are_booked_once_with_and_without_the_ledger() 
     }
     for (step, body) in [
         ("settle", json!({"used": {"tokens": 30}, "estimated": true})),
-        ("correct", json!({"used": {"tokens": 4}})),
+        ("correct", json!({"used": {}, "added": {"tokens": 4}})),
     ] {
         for gateway in [&first, &first, &other] {
             with(200, &post(gateway, "acme/ada", live, step, body.clone()).await);
         }
+    }
+    for wrong in [json!({"used": {"tokens": 70}}), json!({"used": {}, "added": {"requests": 1}})] {
+        assert!(post(&first, "acme/ada", live, "correct", wrong).await.status.is_client_error());
     }
     assert_eq!(world.used("acme", "tokens").await, 34);
 

@@ -129,3 +129,36 @@ for _ in range(3):
         [sys.executable, "-c", program], capture_output=True, check=True, timeout=PATIENCE_S
     )
     assert (done.stderr, gateway.used("tokens")) == (b"", 3)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_proxy_does_not_see_the_key_for_a_gateway_with_tls(is_async: bool) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as proxy, ThreadPoolExecutor() as threads:
+        proxy.settimeout(PATIENCE_S)
+        address = f"127.0.0.1:{proxy.getsockname()[1]}"
+
+        def read_request() -> bytes:
+            with proxy.accept()[0] as connection:
+                return connection.recv(65_536)
+
+        seen = threads.submit(read_request)
+        kind = holdfast.AsyncClient if is_async else holdfast.Client
+        client = kind("https://127.0.0.1:1", "secret", proxy=address, headers={"x-own": "secret"}, deadline=1)
+
+        async def ask() -> None:
+            if isinstance(client, holdfast.AsyncClient):
+                async with client:
+                    await client.balance("acme")
+            else:
+                client.balance("acme")
+
+        with pytest.raises(holdfast.HoldfastError):
+            asyncio.run(ask())
+        assert seen.result().startswith(b"CONNECT")
+        assert b"secret" not in seen.result()
+
+
+@pytest.mark.parametrize("value", ["a\nb", "é"])
+def test_a_wrong_header_is_refused_at_once(value: str) -> None:
+    with pytest.raises(holdfast.Invalid, match="x-own"):
+        holdfast.Client("http://127.0.0.1:1", headers={"x-own": value})

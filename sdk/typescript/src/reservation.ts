@@ -24,7 +24,7 @@ export class Reservation implements AsyncDisposable {
   readonly isRepeated: boolean;
   readonly #client: Client;
   /** The settled usage of units that are not held. The gateway books it as a report, which no receipt shows. */
-  #unheld: NumbersDocument = {};
+  #unheld: NumbersDocument | undefined;
   /** What a correction has added to it. */
   #unheldLater: NumbersDocument = {};
   #receipt: Receipt;
@@ -77,7 +77,7 @@ export class Reservation implements AsyncDisposable {
   /** How much of the plan's own unit was booked. Null until the reservation is settled. */
   get usedUnits(): Amount | null {
     const { actual } = this.#receipt;
-    return actual ? (actual.tokens ?? Number(this.#unheld["tokens"] ?? 0) + Number(this.#unheldLater["tokens"] ?? 0)) : null;
+    return actual ? (actual.tokens ?? Number(this.#unheld?.["tokens"] ?? 0) + Number(this.#unheldLater["tokens"] ?? 0)) : null;
   }
 
   /** Whether the program has ended the reservation, or tries to. @internal */
@@ -209,20 +209,22 @@ export class Reservation implements AsyncDisposable {
     return receipt;
   }
 
-  /** In a correction, the gateway adds the units that are not held to those of the settlement. So it gets only the difference. */
+  /** The gateway books units that are not held as a report. A correction can only add to that, and must know it. */
   async #change(step: string, document: Change): Promise<Receipt> {
-    const { used } = document;
-    const units = (["tokens", "micros"] as const).filter((unit) => used?.[unit] && this.#receipt.reserved[unit] === undefined);
-    if (units.length === 0) return this.#send(step, document);
-    this.#client.warnOfUnheld();
-    const findAdded = (unit: string): bigint => {
-      const added = BigInt(used?.[unit] ?? 0) - BigInt(step === "correct" ? (this.#unheld[unit] ?? 0) : 0);
-      return added > 0n ? added : 0n;
-    };
-    const unheld = usageDocument(Object.fromEntries(units.map((unit) => [unit, findAdded(unit)])));
-    const receipt = await this.#send(step, { ...document, used: { ...used, ...unheld } });
-    if (step === "correct") this.#unheldLater = unheld;
-    else this.#unheld = unheld;
+    const used = { ...document.used };
+    const units = (["tokens", "micros"] as const).filter((unit) => used[unit] && this.#receipt.reserved[unit] === undefined);
+    if (units.length > 0) this.#client.warnOfUnheld();
+    const added: Partial<Record<string, bigint>> = {};
+    for (const unit of step === "correct" && this.#unheld ? units : []) {
+      const more = BigInt(used[unit] ?? 0) - BigInt(this.#unheld?.[unit] ?? 0);
+      if (more < 0n) continue;
+      added[unit] = more;
+      delete used[unit];
+    }
+    const isAdding = Object.keys(added).length > 0;
+    const receipt = await this.#send(step, isAdding ? { ...document, used, added: usageDocument(added) } : document);
+    if (isAdding) this.#unheldLater = usageDocument(added);
+    if (step === "settle") this.#unheld = Object.fromEntries(Object.entries(used).filter(([unit]) => units.some((other) => other === unit)));
     return receipt;
   }
 

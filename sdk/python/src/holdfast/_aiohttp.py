@@ -70,6 +70,7 @@ class AiohttpSender:
 
     def __init__(self, settings: Settings) -> None:
         self._proxies = settings.proxies
+        self._headers = settings.headers
         self._resolver = _Resolver()
         connector = _QuietConnector(
             limit=0,
@@ -80,7 +81,6 @@ class AiohttpSender:
         )
         self._session = aiohttp.ClientSession(
             connector=connector,
-            headers=settings.headers,
             # A load balancer may choose the gateway by a cookie, also under an IP address.
             cookie_jar=aiohttp.CookieJar(unsafe=True),
             middlewares=[_forbid_repeats],
@@ -106,6 +106,8 @@ class AiohttpSender:
                 method,
                 url + path,
                 data=body,
+                # aiohttp would show a session's headers to the proxy, also for a gateway with TLS.
+                headers=self._headers,
                 timeout=timeout,
                 allow_redirects=False,
                 proxy=self._proxies[url],

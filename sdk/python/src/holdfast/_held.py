@@ -140,14 +140,21 @@ class Held:
         members: Mapping[str, object],
         details: Details | None,
     ) -> Steps[None]:
-        """In a correction, the gateway adds the units that are not held to those of the settlement. So it gets the difference."""
+        """The gateway books units that are not held as a report. A correction can only add to that, and must know it."""
         held = self._receipt.get("reserved") or {}
-        settled = self._unheld.get("settle", {}) if step == "correct" else {}
-        units = [unit for unit in ("tokens", "micros") if used.get(unit) and unit not in held]
-        self._unheld[step] = {unit: max(used[unit] - settled.get(unit, 0), 0) for unit in units}
-        if units:
+        unheld = {unit: used[unit] for unit in ("tokens", "micros") if used.get(unit) and unit not in held}
+        if step == "correct":
+            settled = self._unheld.get("settle")
+            unheld = {
+                unit: used.pop(unit) - settled.get(unit, 0)
+                for unit, total in unheld.items()
+                if settled is not None and total >= settled.get(unit, 0)
+            }
+            members = {**members, "added": unheld or None}
+        self._unheld[step] = unheld
+        if unheld:
             _warn_of_unheld()
-        return self._described(send, step, {"used": {**used, **self._unheld[step]}, **members}, details)
+        return self._described(send, step, {"used": used, **members}, details)
 
     def _described(
         self,

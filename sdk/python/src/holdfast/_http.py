@@ -49,13 +49,16 @@ def make_settings(
 ) -> Settings:
     """From the options of a client."""
     all_headers = {name.lower(): value for name, value in (headers or {}).items()}
+    for name, value in all_headers.items():
+        if not (name + value).isascii() or not (name + value).isprintable():
+            raise Invalid(f"the header {name!r} may only have printable ASCII characters")
     all_headers["content-type"] = "application/json"
     # A file with a key usually ends with a line break.
     if key := (key or os.environ.get("HOLDFAST_API_KEY") or "").strip():
         if not key.isascii() or not key.isprintable():
             raise Invalid("the key has characters that no key has; copy it again")
         all_headers["authorization"] = f"Bearer {key}"
-    proxies = {url: proxy or _find_proxy(url) for url in urls}
+    proxies = {url: _choose_proxy(url, proxy) for url in urls}
     if isinstance(ca, ssl.SSLContext):
         tls = ca
     elif ca is None and all(url.startswith("http://") for url in urls):
@@ -68,11 +71,12 @@ def make_settings(
     return Settings(all_headers, tls, proxies)
 
 
-def _find_proxy(url: str) -> str | None:
-    """The proxy that the environment has for an address."""
+def _choose_proxy(url: str, proxy: str | None) -> str | None:
+    """The program's own proxy, or the one that the environment has for an address."""
     parts, proxies = urlsplit(url), getproxies()
-    proxy = proxies.get(parts.scheme) or proxies.get("all")
-    if not proxy or proxy_bypass(parts.netloc):
+    if not proxy and not proxy_bypass(parts.netloc):
+        proxy = proxies.get(parts.scheme) or proxies.get("all")
+    if not proxy:
         return None
     return proxy if "://" in proxy else f"http://{proxy}"
 
