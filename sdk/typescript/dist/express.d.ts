@@ -1,7 +1,7 @@
 import type { StatedAmounts } from "./amounts.js";
 import type { Client } from "./client.js";
 import { type HoldfastError } from "./errors.js";
-import { type ServerResponse } from "./hang-ups.js";
+import { type ServerResponse } from "./middleware/hang-ups.js";
 import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
 import type { Name } from "./tenants.js";

@@ -1,7 +1,7 @@
 import { TIMER_MAX_MS, unref } from "./background.js";
 import { Invalid, isForCaller, isUndecided, mayFailOpen, Rejected } from "./errors.js";
-import { Handlers } from "./handlers.js";
-import { hasLeft, onClose, waitForEnd, waitForPipe, waitForQuiet } from "./hang-ups.js";
+import { Handlers } from "./middleware/handlers.js";
+import { hasLeft, onClose, waitForEnd, waitForPipe, waitForQuiet } from "./middleware/hang-ups.js";
 import { checkedWaitMs } from "./wait.js";
 /** Headers of the gateway that the caller gets. */
 const PASSED_ON = /^(retry-after|ratelimit|ratelimit-policy|x-should-retry|x-(quota|ratelimit|holdfast)-.*)$/;

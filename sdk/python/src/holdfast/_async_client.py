@@ -16,7 +16,10 @@ from ._clock import Clock
 from ._errors import HoldfastError, Unknown
 from ._gateways import Gateways, parse_urls
 from ._held import Held, insist, is_undecided, log
-from ._http import (
+from ._reports import Reporting
+from ._requests import Details, Labels, Name, Reserving, checked, encode_subject, read_report, read_rows
+from ._senders.joining import JoiningSender
+from ._senders.settings import (
     CONNECTIONS_MAX,
     DEADLINE_S,
     LINE_CONNECTIONS_MAX,
@@ -25,9 +28,6 @@ from ._http import (
     File,
     make_settings,
 )
-from ._joining import JoiningSender
-from ._reports import Reporting
-from ._requests import Details, Labels, Name, Reserving, checked, encode_subject, read_report, read_rows
 from ._tenants import Balance, change_tier, decode_balance, grant_amount, read_balance
 
 T = TypeVar("T")
@@ -96,7 +96,7 @@ class AsyncClient:
         self._urls = parse_urls(url)
         self._settings = make_settings(self._urls, key, ca=ca, cert=cert, proxy=proxy, headers=headers)
         # The import takes long, and programs with only a `Client` do not need it.
-        from ._aiohttp import AiohttpSender  # noqa: PLC0415
+        from ._senders.with_aiohttp import AiohttpSender  # noqa: PLC0415
 
         self._make_sender = AiohttpSender
         self._seconds = deadline

@@ -16,10 +16,10 @@ from ._clock import Clock
 from ._errors import HoldfastError, Unknown
 from ._gateways import Gateways, parse_urls
 from ._held import Held, insist, is_undecided, log
-from ._http import DEADLINE_S, LINE_CONNECTIONS_MAX, NO_CONNECTION, File, Settings, make_settings
-from ._httpx import HttpxSender
 from ._reports import Reporting
 from ._requests import Details, Labels, Name, Reserving, checked, encode_subject, read_report, read_rows
+from ._senders.settings import DEADLINE_S, LINE_CONNECTIONS_MAX, NO_CONNECTION, File, Settings, make_settings
+from ._senders.with_httpx import HttpxSender
 from ._tenants import Balance, change_tier, decode_balance, grant_amount, read_balance
 
 T = TypeVar("T")

@@ -2,8 +2,8 @@
 
 import httpx
 
-from ._calls import Answer, NoAnswer, Send, parse_object
-from ._http import CONNECTIONS_MAX, Settings, describe_failure
+from .._calls import Answer, NoAnswer, Send, parse_object
+from .settings import CONNECTIONS_MAX, Settings, describe_failure
 
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 from urllib.request import getproxies, proxy_bypass
 
-from ._calls import NoAnswer
-from ._errors import Invalid
+from .._calls import NoAnswer
+from .._errors import Invalid
 
 DEADLINE_S = 15.0
 """A leader that dies is replaced within seconds. The rest is for calls that wait for the new one."""

@@ -11,8 +11,8 @@ from typing import Any
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
 
-from ._calls import Answer, NoAnswer, parse_object
-from ._http import Settings, describe_failure
+from .._calls import Answer, NoAnswer, parse_object
+from .settings import Settings, describe_failure
 
 KEEP_ALIVE_S = 5.0
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, NamedTuple
 
-from ._calls import Answer, NoAnswer, Send, parse_object
+from .._calls import Answer, NoAnswer, Send, parse_object
 
 if TYPE_CHECKING:
-    from ._aiohttp import AiohttpSender
+    from .with_aiohttp import AiohttpSender
 
 LIST_PATH = "/v1/reservations/calls"
 CALLS_MAX = 64

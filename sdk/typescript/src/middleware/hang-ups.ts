@@ -1,6 +1,6 @@
 // After a hang-up, a response of Node.js emits no further event. So this watches what the handler does with it.
 
-import { unref } from "./background.js";
+import { unref } from "../background.js";
 
 /** What the middleware needs of a response of Express or of Node.js. */
 export interface ServerResponse {

@@ -1,5 +1,5 @@
 // After a hang-up, a response of Node.js emits no further event. So this watches what the handler does with it.
-import { unref } from "./background.js";
+import { unref } from "../background.js";
 const connectionOf = (req) => req.socket;
 export function hasLeft(req, res) {
     return res.destroyed === true || connectionOf(req)?.destroyed === true;
