@@ -666,7 +666,7 @@ fn plans_are_forced_rolled_out_and_rolled_back() {
     assert!(refused.stderr.contains("--force"), "{}", refused.stderr);
     assert_eq!(dev.ask(&["plan", "apply", &renamed, "--force"]).document()["changed"], true);
     let unit = file("unit.yaml", &MONTH_OF_1000.replace("unit: tokens", "unit: requests"));
-    let refused = dev.ask(&["plan", "apply", &unit, "--force"]);
+    let refused = dev.ask(&["plan", "apply", &unit, "--force", "--overwrite"]);
     assert!(refused.code == 3 && refused.stderr.contains("new limit id"), "{}", refused.stderr);
 
     let back = dev.ask(&["plan", "rollback"]).document();
@@ -701,7 +701,7 @@ fn plans_are_forced_rolled_out_and_rolled_back() {
     );
     let imported = folder.path().join("imported.yaml").display().to_string();
     assert_eq!(dev.ask(&["import", "litellm", &config, "--out", &imported]).document()["limits"], 1);
-    assert_eq!(dev.ask(&["plan", "apply", &imported, "--force"]).document()["changed"], true);
+    assert_eq!(dev.ask(&["plan", "apply", &imported, "--force", "--overwrite"]).document()["changed"], true);
     assert_eq!(reserve(&dev, &["demo", "--amount", "micros=1_500_001"]).code, 0);
     let status = dev.ask(&["plan", "status"]).document();
     assert_eq!(status["rollouts"][0]["rejected_by_tenant"]["demo"]["tenant-money-month"], 1, "{status}");

@@ -31,7 +31,7 @@
 //! | `config`, `metrics`, `review` | what operators set, what they see, and what cannot work in their plans |
 //! | [`llm`] | the providers' APIs, without I/O |
 //! | `spans` | the stages of a request, for the access log and for traces |
-//! | `large_work`, `lazy_timeout`, `trace_id` | small tools |
+//! | `idempotency_key`, `large_work`, `lazy_timeout`, `trace_id` | small tools |
 //! | [`limits`] | fixed maxima and timeouts |
 //!
 //! # Terms
@@ -83,6 +83,7 @@ mod envoy;
 pub mod explain;
 mod forecast;
 mod http;
+mod idempotency_key;
 mod identity;
 mod large_work;
 mod lazy_timeout;

@@ -8,7 +8,7 @@ use imports::{Floors, code_and_tests, names_after, sources};
 const FLOORS: Floors = Floors {
     modules: &[
         &["limits", "unix_ms"],
-        &["large_work", "lazy_timeout", "trace_id"],
+        &["idempotency_key", "large_work", "lazy_timeout", "trace_id"],
         &["spans"],
         &["llm"],
         &["config", "metrics", "review"],

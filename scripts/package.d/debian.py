@@ -31,7 +31,7 @@ License: Apache-2.0
 def configuration():
     """The sample configuration of a node, with the directory that the service may write to. New configurations are closed."""
     text = pathlib.Path("scripts/holdfast.toml").read_text()
-    for sample, packed in (('\ndata_dir = "holdfast-data"', '\ndata_dir = "/var/lib/holdfast"'), ('\nmode = "open"', '\nmode = "closed"')):
+    for sample, packed in (('\ndata_dir = "holdfast-data"', '\ndata_dir = "/var/lib/holdfast"'), ('\nmode = "auto"', '\nmode = "closed"')):
         assert text.count(sample) == 1, f"scripts/holdfast.toml has no {sample.strip()}"
         text = text.replace(sample, packed)
     return text.encode()

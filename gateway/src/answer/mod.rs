@@ -9,6 +9,7 @@ mod models;
 mod problem;
 mod quota;
 mod recent_errors;
+pub(crate) mod request_id;
 mod style;
 
 use axum::http::HeaderName;

@@ -19,9 +19,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span};
 
+use super::Paths;
 use super::connection::{AnswerBody, Phases, Stream};
-use super::{Paths, request_id};
-use crate::answer::{RecentErrors, RequestNotes};
+use crate::answer::{RecentErrors, RequestNotes, request_id};
 use crate::config::Requests;
 use crate::identity::{ConnectionSeat, site};
 use crate::limits::{HANDSHAKES_MAX, SEAT_PAUSE};

@@ -3,9 +3,7 @@
 mod access;
 mod connection;
 mod cors;
-pub(crate) mod idempotency_key;
 mod listener;
-pub(crate) mod request_id;
 mod router;
 
 pub(crate) use listener::Listener;

@@ -79,10 +79,9 @@ async fn a_late_report_takes_the_route_of_its_hold_and_keeps_its_key() {
 async fn a_journaled_settlement_that_the_ledger_refuses_counts_as_lost() {
     let mut world = World::new(&plan("", TOKENS)).await;
     let gateway = world.gateway("a", |_| {}).await;
-    let id = new_id(&world);
-    with(200, &reserve(&gateway, "acme", id, started()).await);
+    let unknown = holdfast_client::ReservationId::from_parts(world.ledger.ledger_ms() - 86_400_000, 1);
     world.cluster.stop(0);
-    journal(&gateway, "acme", id, json!({"micros": 5})).await;
+    journal(&gateway, "acme", unknown, json!({"tokens": 5})).await;
     world.cluster.start(0);
     until_metric(&gateway, "reports_lost_total 1\n").await;
 }

@@ -115,7 +115,7 @@ impl Call {
         key: Option<&str>,
         tenant: Option<&TenantId>,
     ) -> Result<AdjustmentId, Problem> {
-        let header = crate::http::idempotency_key::read(&self.headers).map(String::from_utf8_lossy);
+        let header = crate::idempotency_key::read(&self.headers).map(String::from_utf8_lossy);
         if key.zip(header.as_deref()).is_some_and(|(key, header)| key != header) {
             return Err("key and Idempotency-Key differ; send one of them".into());
         }

@@ -27,7 +27,7 @@ use super::problem;
 use super::receipt::Answered;
 use crate::answer::ErrorAnswer;
 use crate::api::{JsonApi, labels};
-use crate::http::idempotency_key;
+use crate::idempotency_key;
 use crate::identity::Caller;
 use crate::limits::{KEY_BYTES_MAX, RESERVATION_BODY_BYTES_MAX};
 use crate::trace_id::trace_id;

@@ -48,7 +48,7 @@ impl Key {
         labels: &SentLabels,
         bytes: &[u8],
     ) -> Result<Option<Key>, ErrorAnswer> {
-        let Some(key) = crate::http::idempotency_key::read(&head.headers) else { return Ok(None) };
+        let Some(key) = crate::idempotency_key::read(&head.headers) else { return Ok(None) };
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
             return Err(ErrorAnswer::invalid(&format!(
                 "Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes"

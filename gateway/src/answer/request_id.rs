@@ -4,7 +4,7 @@ use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 use holdfast_client::ReservationId;
 
-use crate::answer::{REQUEST_ID, RESERVATION};
+use super::{REQUEST_ID, RESERVATION};
 use crate::{spans, unix_ms};
 
 /// The headers in which the SDKs of OpenAI and Anthropic look for the id of a failed request.
