@@ -130,7 +130,7 @@ def check_compose(made, folder):
     (volume,), port = settings["Volumes"], settings["Cmd"][-1].split(":")[1]
     # Version 1 of Compose prints ports and volumes in their short form.
     published, mounted = rf"127\.0\.0\.1(\s+target: |:\d+:){port}\b", rf"data(\s+target: |:){volume}(\n|:rw)"
-    for expected in (published, mounted, "OPENAI_API_KEY: none", "stop_grace_period: (1m0s|60s)"):
+    for expected in (published, mounted, "OPENAI_API_KEY: none", "stop_grace_period: (1m20s|80s)"):
         assert re.search(expected, said), f"no {expected} in:\n{said}"
     assert "ulimits" not in said, "an engine with a lower hard limit may refuse the container"
 
