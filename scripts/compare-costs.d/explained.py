@@ -30,6 +30,7 @@ KINDS = (
     "pictures_by_tokens",
     "in_proportion",
     "no_batch_price",
+    "free_cache_in_tier",
     "batch_classes",
     "search_per_prompt",
     "search_without_price",
@@ -53,7 +54,8 @@ class Rates:
 
     def listed(self, kind: str, long: str, tier: str) -> float | None:
         found = [self.case.entry.get(f"{name}{long}{tier}") for name in FIELDS[kind][0]]
-        return max((price for price in found if price or (price == 0 and "write" not in kind)), default=None)
+        can_be_free = "write" not in kind and (kind != "cached" or FIELDS[kind][0][0] in self.case.entry)
+        return max((price for price in found if price or (price == 0 and can_be_free)), default=None)
 
     def of(self, kind: str, long: str = "", tier: str = "") -> float:
         if (price := self.listed(kind, long, tier)) is not None:
@@ -136,9 +138,11 @@ def reasons_of(case: Case, ours: float) -> list[str] | None:
     if abs(ours - dollars * 1e6) > 1.001 + rates.is_derived * sum(tokens.values()) / 1e6:
         return None
     is_gemini_search = case.count("searches") and case.provider == "gemini"
+    cached = FIELDS["cached"][0][0]
     reasons = {
         "always_searches": always_searches,
         "no_batch_price": name == "batch" and not tier,
+        "free_cache_in_tier": case.count("cached", "cached_audio") and cached not in entry and entry.get(cached + tier) == 0,
         "batch_classes": name == "batch" and set(case.counts) - {"input", "output", "cached", "cache_write"},
         "search_without_price": case.count("searches") and is_usual_fee,
         "search_per_prompt": is_gemini_search and entry.get("web_search_billing_unit") != "per_query",
