@@ -34,6 +34,7 @@ KINDS = (
     "batch_classes",
     "search_per_prompt",
     "search_without_price",
+    "preview_search_fee",
     "always_searches",
     "two_entries",
     "dated_entry",
@@ -132,6 +133,9 @@ def reasons_of(case: Case, ours: float) -> list[str] | None:
     is_usual_fee = fee is None
     if fee is None:
         fee = USUAL_SEARCH_FEES.get(case.provider, 0) if entry.get("mode") in TEXT_MODES else 0
+    is_preview_fee = case.provider == "openai" and fee > USUAL_SEARCH_FEES["openai"] and "-search-" not in case.model
+    if is_preview_fee:
+        fee = USUAL_SEARCH_FEES["openai"]
     always_searches = "-search-" in case.model and entry.get("mode") == "chat"
     dollars += fee * (1 if always_searches else case.count("searches"))
     # A derived price is rounded up to a millionth for a million tokens.
@@ -145,6 +149,7 @@ def reasons_of(case: Case, ours: float) -> list[str] | None:
         "free_cache_in_tier": case.count("cached", "cached_audio") and cached not in entry and entry.get(cached + tier) == 0,
         "batch_classes": name == "batch" and set(case.counts) - {"input", "output", "cached", "cache_write"},
         "search_without_price": case.count("searches") and is_usual_fee,
+        "preview_search_fee": case.count("searches") and is_preview_fee,
         "search_per_prompt": is_gemini_search and entry.get("web_search_billing_unit") != "per_query",
         "in_proportion": rates.is_derived,
     }
