@@ -240,10 +240,13 @@ fn the_list_has_the_day_of_the_last_use() {
     let keys = node.ask(&["key", "list"]).document()["keys"].clone();
     let day = keys[0]["last_used"].as_str().unwrap();
     assert!(day.len() == 10 && day >= &keys[0]["created_at"].as_str().unwrap()[..10], "{keys}");
-    assert!(
-        keys[1]["last_used"].is_null() && node.ask_text(&["key", "list"]).contains("LAST USED"),
-        "{keys}"
-    );
+    assert!(keys[1]["last_used"].is_null() && keys[1]["last_use_unknown"].is_null(), "{keys}");
+    // The record does not name the key of a gateway.
+    created(&node, &["service", "--gateway"]);
+    assert_eq!(node.ask(&["key", "list"]).document()["keys"][2]["last_use_unknown"], true);
+    let text = node.ask_text(&["key", "list"]);
+    let last_word = |key: &str| text.lines().find(|line| line.starts_with(key))?.split_whitespace().last();
+    assert_eq!(["busy", "idle", "service"].map(last_word), [Some(day), Some("never"), Some("unknown")]);
 }
 
 #[test]

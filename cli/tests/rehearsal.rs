@@ -31,6 +31,11 @@ fn make_plan() -> String {
 }
 
 fn start(folder: &Path, plan: &str) -> Dev {
+    // Every demo of the tests has the second flag.
+    assert!(
+        include_str!("../../docs/concepts/emergency.md")
+            .contains("`holdfast dev --plan plan.yaml --no-traffic`")
+    );
     let path = folder.join("plan.yaml");
     std::fs::write(&path, plan).unwrap();
     Dev::start_with(&folder.join("data"), &["--plan", path.to_str().unwrap()])

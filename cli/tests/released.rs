@@ -81,7 +81,8 @@ async fn follow_as_the_first_release_does(address: &str) -> Streaming<v1::WatchE
 fn has_the_recorded_ledger(release: &str, folder: &Path, ask: impl Fn(&[&str]) -> Answer) {
     let said = |name: &str| expected(folder, name);
     assert_eq!(ask(&["tenant", "list"]).document()["tenants"], said("tenants")["tenants"], "{release}");
-    assert_eq!(ask(&["key", "list"]).document()["keys"], said("keys")["keys"], "{release}");
+    let keys = ask(&["key", "list"]).document();
+    assert!(still_says(&keys["keys"], &said("keys")["keys"]), "{release}: {keys}");
     for tenant in ["acme", "beta"] {
         let quota = ask(&["quota", tenant]).document();
         let earlier = said(&format!("quota-{tenant}"));

@@ -338,3 +338,14 @@ fn a_node_has_the_thread_that_returns_free_memory() {
         threads.iter().any(|name| name == "free-memory").then_some(()).ok_or(format!("{threads:?}"))
     });
 }
+
+#[test]
+fn an_audit_may_take_longer_than_the_deadline_of_other_calls() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Site::new(folder.path(), "").start(&["--bootstrap"]);
+    let mut audited = node.with_client(async |client| {
+        let members = client.members().await.unwrap().members;
+        client.with_patience(Duration::ZERO).audit_members(members, |_, error| error.to_string()).await
+    });
+    assert!(audited.remove(0).answer.unwrap().ok);
+}

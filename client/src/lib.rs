@@ -215,7 +215,9 @@ mod verify;
 
 pub use crate::core::{QueueFull, Turn};
 pub use admin::backup::Backup;
+pub use admin::closing::CloseError;
 pub use admin::events::Events;
+pub use admin::key_use::LastUse;
 pub use admin::keys::KeyStop;
 pub use admin::keys::{IssuedKey, Key, KeyError, new_secret};
 pub use admin::usage::record::{UsageRows, Verified};

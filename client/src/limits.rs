@@ -28,6 +28,9 @@ pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a ping may go unanswered.
 pub const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a member that answers pings may work on an audit. A million reservations take about 2 s.
+pub(crate) const AUDIT_TIME_MAX: Duration = Duration::from_hours(1);
+
 /// Largest headers and trailers that a member may send: a status that lists every problem of a document.
 pub const HEADER_BYTES_MAX: u32 = 64 << 10;
 

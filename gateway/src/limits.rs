@@ -232,6 +232,9 @@ pub(crate) const STREAMS_WAIT_MAX: Duration = Duration::from_hours(1);
 /// How long the provider may take to answer a poll.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long the gateway waits for the next bytes of a body that it discards. Then it closes the connection.
+pub(crate) const DISCARD_PAUSE_MAX: Duration = Duration::from_secs(2);
+
 /// How long a request waits until the provider has told the size of its containers.
 pub(crate) const CONTAINER_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -64,6 +64,19 @@ pub struct Act {
     pub what: String,
 }
 
+/// What has happened to a credential.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CredentialChange {
+    /// It is new.
+    Created,
+    /// It has a new secret.
+    Rotated,
+    /// It was set again with the same secret, and with another holder, description, option or expiry.
+    Edited,
+    /// The command `SetKeyExpiry` has changed it.
+    Expiry,
+}
+
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventKind {
@@ -201,6 +214,10 @@ pub enum EventKind {
         tenant: Option<TenantId>,
         /// Whether it was removed.
         removed: bool,
+        /// What was set. `None`: it was removed, or the event is older than rules version 17.
+        change: Option<CredentialChange>,
+        /// With a `change`: when the credential expires from now on, ms.
+        expires_at_ms: Option<u64>,
         /// Who did it.
         actor: ActorName,
     },

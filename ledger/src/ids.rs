@@ -356,6 +356,14 @@ impl TenantId {
 }
 
 impl RouteName {
+    /// In a freeze, this name stands for all routes, as it does in the patterns of a plan.
+    pub const ALL: &str = "*";
+
+    /// See [`RouteName::ALL`].
+    pub fn all() -> Self {
+        RouteName(Self::ALL.into())
+    }
+
     /// A value that sorts before every name. It is not a valid name itself.
     pub(crate) fn lower_bound() -> Self {
         RouteName("".into())

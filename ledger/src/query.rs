@@ -30,6 +30,15 @@ pub struct PublishedPlan {
     pub roll_back: Option<RolledBack>,
 }
 
+/// What an operator can do to one balance. See [`crate::Book::preview_change`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BalanceChange {
+    /// Set its amount.
+    Amount(crate::plan::Override),
+    /// Book an adjustment.
+    Adjustment(crate::adjust::Adjustment),
+}
+
 /// What a publish rolled back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RolledBack {
@@ -138,6 +147,12 @@ pub struct QuotaLine {
     pub suspended: bool,
     /// Whether the subject is frozen on any route.
     pub frozen: bool,
+    /// Whether the tenant is closed.
+    pub closed: bool,
+    /// Whether a nearly full budget has refused a request, and has got no more since.
+    pub refusing: bool,
+    /// The amount of the plan or the override, if boosts, adjustments or a carried amount make `limit_amount` differ from it.
+    pub amount: Option<u64>,
     /// When the epoch ends, or the bucket is full again, ms; `None`: never, or nothing to reset.
     pub reset_at_ms: Option<u64>,
     /// The generation in which the effective rule last changed.

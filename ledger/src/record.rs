@@ -505,24 +505,56 @@ pub struct FreezeScope {
     pub tenant: TenantId,
     /// The user; `None`: the whole tenant.
     pub user: Option<UserId>,
-    /// The plan's route.
+    /// The plan's route, or [`RouteName::all`], which includes the routes of later plans.
     pub route: RouteName,
     /// The model; `None`: whatever the model.
     pub model: Option<ModelName>,
     /// The region; `None`: wherever it is served.
     pub region: Option<RegionName>,
+    /// The act that sets and lifts the freeze.
+    pub kind: FreezeKind,
+}
+
+/// Freezes of different kinds are independent. So each lasts until its own act is undone.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FreezeKind {
+    /// An operator, a lead or a breach has frozen these requests.
+    #[default]
+    Ordinary,
+    /// The tenant is closed. The scope is the whole tenant, on all routes.
+    Close,
+    /// A person is frozen or removed. The scope is that user name, on all routes.
+    Person,
 }
 
 impl FreezeScope {
     /// The whole of a route for a tenant or one of its users.
     pub fn of_route(tenant: TenantId, user: Option<UserId>, route: RouteName) -> FreezeScope {
-        FreezeScope { tenant, user, route, model: None, region: None }
+        FreezeScope { tenant, user, route, model: None, region: None, kind: FreezeKind::Ordinary }
+    }
+
+    /// The close of a tenant.
+    pub fn of_close(tenant: TenantId) -> FreezeScope {
+        FreezeScope { kind: FreezeKind::Close, ..FreezeScope::of_route(tenant, None, RouteName::all()) }
+    }
+
+    /// The name of a frozen or removed person in one tenant.
+    pub fn of_person(tenant: TenantId, user: UserId) -> FreezeScope {
+        FreezeScope {
+            kind: FreezeKind::Person,
+            ..FreezeScope::of_route(tenant, Some(user), RouteName::all())
+        }
+    }
+
+    /// The only route that is frozen. `None`: all are.
+    pub fn only_route(&self) -> Option<&RouteName> {
+        Some(&self.route).filter(|route| route.as_str() != RouteName::ALL)
     }
 }
 
 impl fmt::Display for FreezeScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let FreezeScope { tenant, user, route, model, region } = self;
+        let FreezeScope { tenant, user, route, model, region, kind } = self;
         write!(f, "{}", Quoted(tenant.as_str()))?;
         if let Some(user) = user {
             write!(f, " {}", Quoted(user.as_str()))?;
@@ -531,10 +563,14 @@ impl fmt::Display for FreezeScope {
         if let Some(model) = model {
             write!(f, " model={}", Quoted(model.as_str()))?;
         }
-        match region {
-            Some(region) => write!(f, " region={}", Quoted(region.as_str())),
-            None => Ok(()),
+        if let Some(region) = region {
+            write!(f, " region={}", Quoted(region.as_str()))?;
         }
+        f.write_str(match kind {
+            FreezeKind::Ordinary => "",
+            FreezeKind::Close => " (close)",
+            FreezeKind::Person => " (person)",
+        })
     }
 }
 

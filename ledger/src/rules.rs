@@ -39,7 +39,8 @@
 //! |   | a lowered bucket remembers what it lacked; idempotency keys of adjustments; corrections stop at a usage of 0;
 //! |   | a refusal has a wait even if that ends after the known epochs of another limit |
 //! | 17 | budgets hold the worst case of a request of unknown size; the option `needs_money`; money that a settlement leaves out
-//! |   | follows its tokens; the plan keys `unknown.only` and `from` of a price; `wait_max: 0` |
+//! |   | follows its tokens; the plan keys `unknown.only` and `from` of a price; `wait_max: 0`; rows say what was withheld;
+//! |   | freezes for all routes, closes of tenants and stops of people; a key's freezes end with it; a key's event says what has changed |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -48,7 +49,7 @@ use crate::command::{Command, Request};
 use crate::credential::Holder;
 use crate::ids::{ModelName, RegionName, RouteName, TenantId, UserId, is_id};
 use crate::labels::SentLabels;
-use crate::record::{FreezeScope, LineageKey};
+use crate::record::{FreezeKind, FreezeScope, LineageKey};
 use crate::shard::ShardSubject;
 use crate::webhook::Webhook;
 
@@ -292,6 +293,18 @@ pub const DATED_PRICES: u32 = 17;
 /// A `wait_max` of 0.
 pub(crate) const ZERO_WAITS: u32 = 17;
 
+/// A leg that gets usage back says what was withheld.
+pub(crate) const WITHHELD_IN_ROWS: u32 = 17;
+
+/// A freeze may be for all routes, and has a kind.
+pub(crate) const FREEZE_KINDS: u32 = 17;
+
+/// The removal of a key lifts its freezes.
+pub(crate) const ENDING_KEY_FREEZES: u32 = 17;
+
+/// The event of a credential says what has changed.
+pub(crate) const CREDENTIAL_CHANGES: u32 = 17;
+
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: USAGE_RECORD, what: Cow::Borrowed("the usage record") };
 
@@ -304,6 +317,14 @@ pub(crate) fn needs_version(rules_version: u32, what: &'static str) -> Option<Ne
 
 pub(crate) fn need_of_shards() -> Option<Need> {
     needs_version(EMERGENCY_SHARDS, "an emergency shard")
+}
+
+pub(crate) fn need_of_freeze(kind: FreezeKind) -> Option<Need> {
+    match kind {
+        FreezeKind::Ordinary => None,
+        FreezeKind::Close => needs_version(FREEZE_KINDS, "the close of a tenant"),
+        FreezeKind::Person => needs_version(FREEZE_KINDS, "the freeze of a person"),
+    }
 }
 
 pub(crate) fn need_of_holder(holder: &Holder) -> Option<Need> {
@@ -397,7 +418,7 @@ fn need_of_names(
 }
 
 fn need_of_scope(scope: &FreezeScope) -> Option<Need> {
-    let FreezeScope { tenant, user, route, model, region } = scope;
+    let FreezeScope { tenant, user, route, model, region, kind: _ } = scope;
     need_of_names(Some(tenant), user.as_ref(), Some(route), model.as_ref(), region.as_ref())
 }
 

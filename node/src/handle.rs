@@ -368,6 +368,11 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         self.inner.shared.elections.list_recent()
     }
 
+    /// The time since the election of a term. `None`: this node has not seen it.
+    pub(crate) fn find_election_age(&self, term: u64) -> Option<Duration> {
+        self.inner.shared.elections.find_age(term)
+    }
+
     /// The unplanned elections that this node has seen since its start.
     pub(crate) fn count_unplanned_elections(&self) -> u64 {
         self.inner.shared.elections.count_unplanned()

@@ -245,6 +245,7 @@ const RPCS: &[(&str, &[(&str, Rule)])] = &[
         &[
             ("SetAmount", only(&[Operator]).or_leads()),
             ("ListAmounts", only(&[Gateway, Observer]).or_leads()),
+            ("PreviewChange", only(&[Observer]).or_leads()),
             ("SetTenantLabels", only(&[Operator])),
             ("ListTenantLabels", only(&[Gateway, Observer]).or_leads()),
             // Members and leads do not get the figures of limits that they share with others.
@@ -411,7 +412,9 @@ const GATEWAY_ROUTES: &[(&str, Rule)] = &[
     ("GET /api/admin/rates", ANYBODY),
     ("GET /api/admin/amounts", only(&[Observer]).or_leads()),
     ("PUT DELETE /api/admin/amounts", only(&[Operator]).or_leads()),
+    ("POST /api/admin/amounts/preview", only(&[Operator]).or_leads()),
     ("POST /api/admin/adjustments", only(&[Operator]).or_leads()),
+    ("POST /api/admin/adjustments/preview", only(&[Operator]).or_leads()),
     ("GET /api/admin/freezes", only(&[Observer]).or_leads()),
     ("POST /api/admin/freezes", only(&[Operator]).or_leads()),
     ("POST /api/admin/freezes/lift", only(&[Operator]).or_leads()),
@@ -448,7 +451,7 @@ const GATEWAY_ROUTES: &[(&str, Rule)] = &[
     ("GET /api/admin/disputes", only(&[Observer])),
     ("POST /api/admin/disputes/{id}/confirm", only(&[Operator])),
     ("POST /api/admin/disputes/{id}/void", only(&[Operator])),
-    ("POST /api/admin/usage/requests/{id}/reverse", only(&[Operator])),
+    ("GET POST /api/admin/usage/requests/{id}/reverse", only(&[Operator])),
     ("GET /api/admin/unknown", only(&[Observer]).or_leads()),
     ("POST /api/admin/unknown/{id}/resolve", only(&[Operator])),
     ("GET /api/admin/plan", only(&[Observer])),

@@ -43,6 +43,50 @@ pub fn is_spent(row: &v1::QuotaLine, requested: Amounts) -> bool {
     !row.shadow && at_best.is_some_and(|at_best| at_best < needed)
 }
 
+/// Why the requests that a balance counts are refused. A rate or slots that are full do not count, since they recover soon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blockage {
+    /// The tenant is closed.
+    Closed,
+    /// A freeze covers all of the requests, or some.
+    Frozen,
+    /// The balance is in debt.
+    Debt,
+    /// Nothing is left of a budget, or too little for the requests that come.
+    Spent,
+    /// Running requests or emergency shards hold the rest of a budget.
+    Held,
+}
+
+impl Blockage {
+    /// `None`: the balance admits requests.
+    pub fn find(row: &v1::QuotaLine) -> Option<Blockage> {
+        if row.shadow {
+            return None;
+        }
+        if row.frozen {
+            return Some(if row.closed { Blockage::Closed } else { Blockage::Frozen });
+        }
+        if row.suspended {
+            return Some(Blockage::Debt);
+        }
+        let is_full_budget = row.epoch_start_ms.is_some() && (row.refusing || row.remaining == Some(0));
+        let is_held = !row.refusing && (row.held > 0 || row.in_shards > 0);
+        is_full_budget.then_some(if is_held { Blockage::Held } else { Blockage::Spent })
+    }
+
+    /// Its word in documents and tables.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Blockage::Closed => "closed",
+            Blockage::Frozen => "frozen",
+            Blockage::Debt => "debt",
+            Blockage::Spent => "spent",
+            Blockage::Held => "held",
+        }
+    }
+}
+
 /// A better message for a refusal, if another limit is spent and stays in the way for longer. The ledger names only the
 /// first limit that refuses. `rows` are those that count the request.
 pub fn explain_spent_limit<'a>(

@@ -11,10 +11,6 @@ pub const PERSON_EVENT: &str = "PERSON_";
 /// Why a frozen person's requests are refused.
 pub const PERSON_FROZEN: &str = "an operator has frozen this person; only an operator can lift the freeze";
 
-/// The reason in the freezes of a frozen or removed person's name. Unfreezing a person lifts only freezes with this
-/// reason. Members and leads can read it, so it does not contain the operator's own reason.
-pub const FREEZE_REASON: &str = "the person is frozen or removed";
-
 impl fmt::Debug for v1::SignInRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SignInRequest").finish_non_exhaustive()

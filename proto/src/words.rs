@@ -2,8 +2,9 @@
 
 use holdfast_ledger::answer::{Reason, State, Tier};
 use holdfast_ledger::dispute::DisputeStep;
+use holdfast_ledger::event::CredentialChange;
 use holdfast_ledger::plan::Level;
-use holdfast_ledger::record::LimitKind;
+use holdfast_ledger::record::{FreezeKind, LimitKind};
 use holdfast_ledger::shadow::Undecided;
 use holdfast_ledger::shard::{ShardState, ShardStep};
 use holdfast_ledger::unit::Unit;
@@ -58,9 +59,31 @@ words!(Undecided, v1::ShadowUndecided, { ReservationMax, LegsMax, AccountsMax, E
 words!(ShardState, v1::ShardState, { Issued, Expired, Closed, Lost, Corrected, });
 words!(DisputeStep, v1::event_dispute::Step, { Opened, Confirmed, Voided, });
 words!(ShardStep, v1::event_shard::Step, { Issued, Closed, Lost, Corrected, });
+words!(CredentialChange, v1::CredentialChange, { Created, Rotated, Edited, Expiry, });
 words!(State, v1::ReservationState, {
     Reserved, Started, Expiring, Expired, Released, UsageUnknown, Settled, SettledWithDebt,
 });
+
+field_types! { FreezeKind as i32: |it| it.number(), |field, wire| word(field, *wire); }
+
+/// Most freezes are ordinary, so that is the kind of a message without the field.
+impl Word for FreezeKind {
+    fn number(self) -> i32 {
+        i32::from(match self {
+            FreezeKind::Ordinary => v1::FreezeKind::Unspecified,
+            FreezeKind::Close => v1::FreezeKind::Close,
+            FreezeKind::Person => v1::FreezeKind::Person,
+        })
+    }
+
+    fn of_number(number: i32) -> Option<Self> {
+        Some(match v1::FreezeKind::try_from(number).ok()? {
+            v1::FreezeKind::Unspecified => FreezeKind::Ordinary,
+            v1::FreezeKind::Close => FreezeKind::Close,
+            v1::FreezeKind::Person => FreezeKind::Person,
+        })
+    }
+}
 
 #[cfg(test)]
 mod tests {

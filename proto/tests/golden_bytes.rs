@@ -174,6 +174,7 @@ fn scope() -> FreezeScope {
         route: "chat".parse().unwrap(),
         model: Some("large".parse().unwrap()),
         region: None,
+        kind: Default::default(),
     }
 }
 

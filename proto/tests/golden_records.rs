@@ -312,6 +312,7 @@ fn scope() -> FreezeScope {
         route: "chat".parse().unwrap(),
         model: Some("large".parse().unwrap()),
         region: Some("eu".parse().unwrap()),
+        kind: Default::default(),
     }
 }
 
@@ -616,9 +617,20 @@ fn events() {
         id: "gw1".parse().unwrap(),
         tenant: Some("acme".parse().unwrap()),
         removed: true,
+        change: None,
+        expires_at_ms: None,
         actor: "ops".parse().unwrap(),
     };
     check(event(keyed), "521b080110021803f201120a03677731120461636d65180122036f7073");
+    let rotated = EventKind::CredentialSet {
+        id: "gw1".parse().unwrap(),
+        tenant: None,
+        removed: false,
+        change: Some(holdfast_ledger::event::CredentialChange::Rotated),
+        expires_at_ms: Some(5),
+        actor: "ops".parse().unwrap(),
+    };
+    check(event(rotated), "5217080110021803f2010e0a0367773122036f707328023005");
     let hooked = EventKind::WebhookSet {
         tenant: "acme".parse().unwrap(),
         removed: true,

@@ -194,6 +194,12 @@ fn a_stored_row_is_a_message_and_its_summary_agrees_with_its_columns() {
 
 #[test]
 fn the_stored_bytes_of_a_row_stay() {
+    let head = "8901090000000000000078089001070810b001025a060a0408021003";
+    check_stored_row(None, &format!("{head}6a190a090a016d1201742a01781002180120023003380440054806"));
+    check_stored_row(Some(0), &format!("{head}6a1b0a090a016d1201742a017810021801200230033804400548065000"));
+}
+
+fn check_stored_row(withheld: Option<u64>, bytes: &str) {
     let subject = v1::LimitSubject {
         limit: "m".into(),
         tenant: Some("t".into()),
@@ -210,6 +216,7 @@ fn the_stored_bytes_of_a_row_stay() {
         balance: 4,
         to_shard: 5,
         from_shard: 6,
+        withheld,
     };
     let change = Change { used: Amounts::NONE, returned: Amounts::NONE.with(Unit::Tokens, 3) };
     let row = Row {
@@ -228,11 +235,7 @@ fn the_stored_bytes_of_a_row_stay() {
         RULES_VERSION_FIRST,
         &RowContext { record: 9, at_ms: 8, currency: None, legs: &[leg] },
     );
-    let hex = hex::encode(&stored);
-    assert_eq!(
-        hex,
-        "8901090000000000000078089001070810b001025a060a04080210036a190a090a016d1201742a01781002180120023003380440054806"
-    );
+    assert_eq!(hex::encode(&stored), bytes);
     let expected = v1::UsageLeg {
         subject: Some(subject),
         unit: v1::Unit::Tokens.into(),
@@ -243,6 +246,7 @@ fn the_stored_bytes_of_a_row_stay() {
         balance: 4,
         to_shard: 5,
         from_shard: 6,
+        withheld,
     };
     assert_eq!(usage::read_row(&stored, 1, true).unwrap().legs, [expected]);
 }

@@ -20,8 +20,16 @@ pub(super) const JOB_MODEL: &str = "local";
 /// How long an answer takes. With two slots, the jobs send less than one request a second.
 pub(super) const JOB_ANSWER_MS: u64 = 3_000;
 const QUOTA: &str = "local-slots";
-/// The tenant of each worker.
-const WORKERS: [&str; 7] = ["evals", "evals", "evals", "evals", "platform", "platform", "platform"];
+/// The tenant and the user of each worker.
+const WORKERS: [(&str, &str); 7] = [
+    ("evals", "lena"),
+    ("evals", "lena"),
+    ("evals", "lena"),
+    ("evals", "lena"),
+    ("platform", "emil"),
+    ("platform", "emil"),
+    ("platform", "farah"),
+];
 /// Keeps a refused worker from spinning.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -53,14 +61,14 @@ limits:
 pub async fn spawn_jobs(client: &Client, gateway: &str, tls: Option<Connector>) -> Outcome<JoinSet<()>> {
     let mut workers = JoinSet::new();
     if read_active_plan(client).await?.limits.iter().any(|limit| limit.id.as_str() == QUOTA) {
-        for tenant in WORKERS {
-            workers.spawn(task(run_worker(Connection::new(gateway, tls.clone()), tenant)));
+        for (tenant, user) in WORKERS {
+            workers.spawn(task(run_worker(Connection::new(gateway, tls.clone()), tenant, user)));
         }
     }
     Ok(workers)
 }
 
-async fn run_worker(mut gateway: Connection, tenant: &'static str) {
+async fn run_worker(mut gateway: Connection, tenant: &'static str, user: &'static str) {
     let body = json!({
         "model": JOB_MODEL,
         "messages": [{"role": "user", "content": "Grade this answer."}],
@@ -69,7 +77,7 @@ async fn run_worker(mut gateway: Connection, tenant: &'static str) {
     });
     loop {
         // The console shows the outcomes.
-        drop(send_chat(&mut gateway, &[("x-tenant", tenant)], &body).await);
+        drop(send_chat(&mut gateway, &[("x-tenant", tenant), ("x-user", user)], &body).await);
         tokio::time::sleep(PAUSE).await;
     }
 }

@@ -1,6 +1,6 @@
 //! Formats the result of `holdfast quota`: how much of each limit is used, and how much is left.
 
-use holdfast_proto::figures::refilling;
+use holdfast_proto::figures::{Blockage, refilling};
 use holdfast_proto::v1;
 
 use super::Money;
@@ -44,9 +44,7 @@ fn balances_text(quota: &v1::GetQuotaResponse, money: &Money) -> String {
             tier(balance.tier).to_owned(),
             balance.reset_at_ms.map_or_else(String::new, instant),
             balance.generation.to_string(),
-            // Freezes have their own table, since they belong to no limit. But members of earlier releases send no such
-            // list, and only set `frozen` on a balance.
-            note(balance, balance.frozen && quota.freezes.is_empty(), money),
+            note(balance, money),
         ]);
     }
     rows.text()
@@ -67,13 +65,15 @@ fn boosts_text(balances: &[v1::QuotaLine], money: &Money) -> String {
 fn freezes_text(freezes: &[v1::FreezeInForce], money: &Money) -> String {
     let mut rows = Rows::new(["frozen", "on route", "since", "by", "why"]);
     for freeze in freezes {
-        let v1::FreezeScope { tenant, user, route, model, region, labels } =
-            freeze.scope.clone().unwrap_or_default();
+        let scope = freeze.scope.clone().unwrap_or_default();
+        let is_close = scope.kind() == v1::FreezeKind::Close;
+        let v1::FreezeScope { tenant, user, route, model, region, labels, .. } = scope;
         let who = [Some(tenant), user].into_iter().flatten().map(|part| name(&part)).collect::<Vec<_>>();
         let on = [Some(route), model, region].into_iter().flatten().map(|part| name(&part));
         let mut why = match (&freeze.limit, freeze.reason.is_empty()) {
             (Some(limit), true) => format!("a settlement exceeded what the plan allows on {limit}"),
             (None, true) => "a settlement exceeded what the plan allows".to_owned(),
+            (_, false) if is_close => format!("the tenant is closed: {}", one_line(&freeze.reason)),
             (_, false) => one_line(&freeze.reason),
         };
         if let Some(reservation) = freeze.reservation.as_ref()
@@ -107,13 +107,14 @@ fn keys(balance: &v1::QuotaLine) -> String {
     if keys.is_empty() { keys } else { format!(" [{keys}]") }
 }
 
-fn note(balance: &v1::QuotaLine, frozen: bool, money: &Money) -> String {
+fn note(balance: &v1::QuotaLine, money: &Money) -> String {
     let mut notes = Vec::new();
     if balance.shadow {
         notes.push("shadow".to_owned());
     }
-    if frozen {
-        notes.push("frozen".to_owned());
+    // Freezes have their own table, since they belong to no limit.
+    if let Some(blockage @ (Blockage::Spent | Blockage::Held)) = Blockage::find(balance) {
+        notes.push(format!("refuses: {}", blockage.as_str()));
     }
     if balance.suspended {
         notes.push("suspended".to_owned());
@@ -151,14 +152,11 @@ mod tests {
             reason: "abuse".into(),
             ..Default::default()
         };
-        let mut quota =
+        let quota =
             v1::GetQuotaResponse { lines: vec![balance], freezes: vec![freeze], ..Default::default() };
         let text = quota_text(&quota, &Money::default());
         assert!(text.contains("\n01M8Q9Q53R2JJWPWFWMCK9B8MR  month   500  1970-01-01T00:01:00Z\n"), "{text}");
         assert!(text.contains("\nacme    chat      1970-01-01T00:00:00Z  kim  abuse\n"), "{text}");
         assert_eq!(text.matches("frozen").count(), 0, "no limit is to blame: {text}");
-
-        quota.freezes.clear();
-        assert!(quota_text(&quota, &Money::default()).contains("frozen"), "an earlier member tells no more");
     }
 }

@@ -151,3 +151,14 @@ fn an_edit_that_may_rename_the_balance_of_a_model_gets_a_warning() {
     let answer = company.run("plan apply next.yaml");
     super::has(&(answer.stdout + &answer.stderr), "its balance starts again from zero");
 }
+
+#[test]
+fn a_tenant_in_a_department_is_warned_of_the_companys_budget() {
+    let total =
+        "  company-total: { scope: global, unit: micros, period: { limit: 9000 USD, every: lifetime } }\n";
+    let company = Company::start(&super::plan_with(total));
+    has(
+        &company.run("limit set team-total '9500 USD' --tenant lab").stderr,
+        "company-total counts the same requests",
+    );
+}

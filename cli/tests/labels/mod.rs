@@ -1,6 +1,7 @@
 //! Labels and amounts for one subject, with the real program against a real node.
 
 mod amounts;
+mod closes;
 mod explain;
 mod keys;
 mod lines;

@@ -152,20 +152,6 @@ fn stopping_an_unknown_person_says_that_no_key_was_stopped() {
 }
 
 #[test]
-fn the_suggested_freeze_of_a_renamed_route_ends_when_the_person_is_unfrozen() {
-    let company = start();
-    company.run("person freeze Bo@example.com --reason test");
-    company.write("next.yaml", &plan_with("").replace("name: chat", "name: talk"));
-    let warnings = company.run("plan apply next.yaml --force").stderr;
-    let flags = warnings.split('`').find_map(|part| part.strip_prefix("holdfast route freeze talk")).unwrap();
-    let freeze = format!("route freeze talk{flags}");
-    assert_eq!(company.json(&freeze)["changed"], true);
-    assert_eq!(company.json(&freeze)["changed"], false);
-    company.run("person unfreeze Bo@example.com --reason test");
-    assert_eq!(company.json(&freeze)["changed"], true);
-}
-
-#[test]
 fn a_misspelled_freeze_does_not_prevent_the_right_one() {
     let company = start();
     has(

@@ -55,6 +55,8 @@ fn a_cursor_that_retention_has_passed_is_refused() {
     let node = site.start(&["--bootstrap"]);
     node.publish(folder.path(), PLAN);
     let (_, cursor) = export(&node, "");
+    ask(&node, "key create a-idle --tenant web");
+    ask(&node, "key create busy --tenant web");
     book(&node);
     // The ledger's clock moves with the next entry.
     let later = |node: Node, minutes: u64| {
@@ -73,6 +75,14 @@ fn a_cursor_that_retention_has_passed_is_refused() {
     eventually("the old rows are removed", || is_refused(&node).then_some(()).ok_or(String::new()));
     assert_fails(&node, &after, 3, "retention has removed");
     assert!(export(&node, "").0[0]["number"].as_u64() > Some(1));
+
+    // The rows that are left still tell when a key was used.
+    ask(&node, "report web --route chat --label key=busy --amount tokens=1");
+    let keys = ask(&node, "key list");
+    assert!(
+        keys["keys"][0]["last_use_unknown"] == true && keys["keys"][1]["last_used"].is_string(),
+        "{keys}"
+    );
 }
 
 #[test]

@@ -113,8 +113,10 @@ fn a_report_says_that_the_record_begins_with_the_upgrade() {
     let site = Site::new(folder.path(), "");
     let node = site.start(&["--bootstrap", "--rules-version", "9"]);
     node.publish(folder.path(), include_str!("../../plans/bench.yaml"));
+    ask(&node, "key create earlier --tenant acme");
     node.stop();
     let node = restart(&site, &[]);
+    assert_eq!(ask(&node, "key list")["keys"][0]["last_use_unknown"], true);
     for (command, code) in [("list", 3), ("report", 3), ("export", 3), ("verify", 1)] {
         assert_fails(&node, &format!("usage {command}"), code, "holdfast upgrade finish");
     }
@@ -122,6 +124,12 @@ fn a_report_says_that_the_record_begins_with_the_upgrade() {
     let early = run(&node, "usage report --from 2020-01-01 --csv");
     assert!(early.code == 0 && early.stderr.contains("the record begins at"), "{}", early.stderr);
     assert_eq!(run(&node, "usage report --from 2200-01-01").stderr, "");
+    ask(&node, "key create later --tenant acme");
+    let keys = ask(&node, "key list");
+    assert!(
+        keys["keys"][0]["last_use_unknown"] == true && keys["keys"][1]["last_use_unknown"].is_null(),
+        "{keys}"
+    );
 }
 
 #[test]

@@ -235,3 +235,26 @@ fn a_refund_takes_a_providers_id_that_only_one_request_has() {
     book(&node);
     assert_fails(&node, &refund, 1, &id);
 }
+
+#[test]
+fn usage_that_an_operator_has_removed_does_not_come_back_again() {
+    let (_folder, node) = start(PLAN);
+    let book_estimate = |adjustment: &str, actual: u64| {
+        let receipt = ask(&node, "reserve web --user kim --route chat --amount micros=9USD");
+        let id = receipt["id"].as_str().unwrap().to_owned();
+        ask(&node, &format!("start {id} --operation op"));
+        ask(&node, &format!("settle {id} --operation op --estimated"));
+        ask(&node, &format!("adjust team --tenant web {adjustment} --reason wrong"));
+        ask(&node, &format!("correct {id} --operation op --actual micros={actual}USD"));
+        id
+    };
+    let id = book_estimate("--correct 5USD", 1);
+    let request = ask(&node, &format!("usage list {id}"));
+    let legs = request["requests"][0]["rows"][1]["legs"].as_array().unwrap();
+    let team = legs.iter().find(|leg| leg["limit"] == "team").unwrap();
+    assert_eq!((&team["change"], &team["withheld"]), (&json!(-4_000_000), &json!(4_000_000)));
+    report(&node, "", "8USD");
+    ask(&node, &format!("usage reverse {id} --reason refund"));
+    assert_eq!(figures(&node, "used"), json!([8_000_000, 7_000_000]));
+    run(&node, "usage verify");
+}

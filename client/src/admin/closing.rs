@@ -1,7 +1,7 @@
-//! Closes a tenant in one act, and opens it again. Each step can be repeated, so repeating an act completes it.
+//! Closes a tenant, and opens it again. Each step can be repeated, so repeating an act completes it.
 
 use holdfast_proto::ledger::command::{Freeze, RemoveCredential, Unfreeze};
-use holdfast_proto::ledger::ids::{ActorName, CredentialId, RouteName, TenantId};
+use holdfast_proto::ledger::ids::{ActorName, CredentialId, TenantId};
 use holdfast_proto::ledger::plan::Plan;
 use holdfast_proto::ledger::record::FreezeScope;
 use holdfast_proto::{FieldError, v1};
@@ -9,61 +9,73 @@ use holdfast_proto::{FieldError, v1};
 use crate::client::Client;
 use crate::error::CallError;
 
-/// Begins the reason of each freeze that a close makes.
-const CLOSED: &str = "closed: ";
+/// The step of [`Client::close_tenant`] that has failed.
+#[derive(Debug)]
+pub enum CloseError {
+    /// The close itself.
+    Close(CallError),
+    /// The tenant is closed, but may still have keys.
+    Keys(CallError),
+}
 
 impl Client {
-    /// Freezes a tenant on every route, and removes its keys. Its record and its usage stay. Returns whether a freeze is new,
-    /// and the ids of the keys.
+    /// Closes a tenant, and removes its keys. Its record and its usage stay. Returns whether it was open, and the ids of the keys.
     pub async fn close_tenant(
         &self,
         plan: &Plan,
         tenant: &TenantId,
         actor: &ActorName,
         reason: &str,
-    ) -> Result<(bool, Vec<String>), CallError> {
-        let mut has_frozen = false;
-        for route in &plan.routes {
-            let scope = FreezeScope::of_route(tenant.clone(), None, route.name.clone());
-            has_frozen |= self
-                .freeze(&Freeze { scope, actor: actor.clone(), reason: format!("{CLOSED}{reason}") })
-                .await?
-                .changed;
-        }
+    ) -> Result<(bool, Vec<String>), CloseError> {
+        let scope = FreezeScope::of_close(tenant.clone());
+        let close = Freeze { scope, actor: actor.clone(), reason: reason.to_owned() };
+        let was_open = self.freeze(&close).await.map_err(CloseError::Close)?.changed;
+        Ok((was_open, self.remove_keys_of(plan, tenant, actor).await.map_err(CloseError::Keys)?))
+    }
+
+    async fn remove_keys_of(
+        &self,
+        plan: &Plan,
+        tenant: &TenantId,
+        actor: &ActorName,
+    ) -> Result<Vec<String>, CallError> {
         let mut removed = Vec::new();
         for key in self.list_keys_of(tenant, None).await? {
             let id =
                 key.id.parse::<CredentialId>().map_err(|error| FieldError::new("id", error.to_string()))?;
-            // The tenant is frozen, so the amounts can go first. A repeated act would not find those of a removed key.
+            // The tenant is closed, so the amounts can go first. A repeated act would not find those of a removed key.
             self.remove_key_amounts(plan, tenant.as_str(), &id, actor).await?;
             self.remove_credential(&RemoveCredential { id, actor: actor.clone() }).await?;
             removed.push(key.id);
         }
-        Ok((has_frozen, removed))
+        Ok(removed)
     }
 
-    /// Lifts the freezes that a close has made. Returns whether there were any, and how many other freezes the tenant has.
+    /// Ends the close of a tenant. Returns whether it was closed, and how many freezes it still has.
     pub async fn reopen_tenant(
         &self,
         tenant: &TenantId,
         actor: &ActorName,
         reason: &str,
     ) -> Result<(bool, usize), CallError> {
-        // One page has all freezes of a tenant.
-        let request = v1::SearchFreezesRequest { tenant: Some(tenant.to_string()), ..Default::default() };
-        let freezes = self.search_freezes(request).await?.freezes;
-        let (of_close, others): (Vec<_>, Vec<_>) = freezes.into_iter().partition(is_of_close);
-        let mut is_changed = false;
-        for scope in of_close.into_iter().filter_map(|freeze| freeze.scope) {
-            let route = scope
-                .route
-                .parse::<RouteName>()
-                .map_err(|error| FieldError::new("route", error.to_string()))?;
-            let scope = FreezeScope::of_route(tenant.clone(), None, route);
-            let unfreeze = Unfreeze { scope, actor: actor.clone(), reason: reason.to_owned() };
-            is_changed |= self.unfreeze(&unfreeze).await?.changed;
-        }
-        Ok((is_changed, others.len()))
+        let scope = FreezeScope::of_close(tenant.clone());
+        let reopening = Unfreeze { scope, actor: actor.clone(), reason: reason.to_owned() };
+        let was_closed = self.unfreeze(&reopening).await?.changed;
+        Ok((was_closed, self.list_freezes(Some(tenant.as_str())).await?.len()))
+    }
+
+    /// The close of a tenant. `None`: it is open.
+    pub async fn find_close(&self, tenant: &str) -> Result<Option<v1::FreezeInForce>, CallError> {
+        Ok(self.list_closes(Some(tenant)).await?.pop())
+    }
+
+    /// The closes of all tenants, or of one.
+    pub async fn list_closes(&self, tenant: Option<&str>) -> Result<Vec<v1::FreezeInForce>, CallError> {
+        let mut freezes = self.list_freezes(tenant).await?;
+        freezes.retain(|freeze| {
+            freeze.scope.as_ref().is_some_and(|scope| scope.kind() == v1::FreezeKind::Close)
+        });
+        Ok(freezes)
     }
 
     /// All keys of a tenant, or of one of its users.
@@ -84,16 +96,4 @@ impl Client {
             request.page = self.make_page_request(&page.next);
         }
     }
-}
-
-fn is_of_close(freeze: &v1::FreezeInForce) -> bool {
-    let is_whole_tenant = |scope: &v1::FreezeScope| {
-        *scope
-            == v1::FreezeScope {
-                tenant: scope.tenant.clone(),
-                route: scope.route.clone(),
-                ..Default::default()
-            }
-    };
-    freeze.reason.starts_with(CLOSED) && freeze.scope.as_ref().is_some_and(is_whole_tenant)
 }

@@ -5,8 +5,11 @@ use holdfast_proto::convert::commands::encode_other_names;
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::answer::Refusal;
 use holdfast_proto::ledger::command::SetKey;
+use holdfast_proto::ledger::labels::LineageId;
 use holdfast_proto::ledger::labels::{SetAmount, SetTenantLabels};
+use holdfast_proto::ledger::query::BalanceChange;
 use holdfast_proto::ledger::rules::need_of_labels;
+use holdfast_proto::v1::preview_change_request::Change;
 use holdfast_proto::v1::{self, methods};
 use holdfast_proto::{Failure, FieldError};
 
@@ -19,6 +22,20 @@ impl Client {
     /// Sets or removes the amount of a limit for one subject. Repeating the call changes nothing.
     pub async fn set_amount(&self, set: &SetAmount) -> Result<v1::PublishResponse, CallError> {
         self.later_unary(Kind::Once, set.into(), methods::LIMITS_SET_AMOUNT).await
+    }
+
+    /// One balance, as it would be after a change. Changes nothing.
+    pub async fn preview_change(
+        &self,
+        subject: &LineageId,
+        change: Option<BalanceChange>,
+    ) -> Result<v1::PreviewChangeResponse, CallError> {
+        let change = change.map(|change| match change {
+            BalanceChange::Amount(amount) => Change::Amount(amount.into()),
+            BalanceChange::Adjustment(what) => Change::Adjustment(what.into()),
+        });
+        let request = v1::PreviewChangeRequest { subject: Some(subject.into()), change };
+        self.later_unary(Kind::Read, request, methods::LIMITS_PREVIEW_CHANGE).await
     }
 
     /// A page of the amounts that were set for subjects with all values of `filter`. `after`: `next` of the page before; empty: the

@@ -5,10 +5,10 @@
 
 pub(crate) mod backup;
 mod clocks;
-mod closing;
+pub(crate) mod closing;
 mod emergency;
 pub(crate) mod events;
-mod key_use;
+pub(crate) mod key_use;
 pub(crate) mod keys;
 mod limits;
 mod lists;
@@ -253,13 +253,16 @@ impl Client {
 
     /// Asks each of these members for an audit of its own state, so that differences between replicas show. `describe` makes the
     /// text of an error from the name of the call and the error.
+    ///
+    /// The handle's deadline does not count, since the time grows with the book. A member that stops answering pings ends its call.
     pub async fn audit_members(
         &self,
         members: Vec<v1::Member>,
         describe: fn(&str, CallError) -> String,
     ) -> Vec<Audited> {
         let audits = members.into_iter().map(|member| async move {
-            let answer = self.at(&member.client_address).with_stale_reads().with_one_attempt().audit().await;
+            let client = self.at(&member.client_address).with_stale_reads().with_one_attempt();
+            let answer = client.with_patience(crate::limits::AUDIT_TIME_MAX).audit().await;
             let answer = answer.map_err(|error| describe(&format!("audit of node {}", member.id), error));
             Audited { node_id: member.id, client: member.client_address, answer }
         });

@@ -52,6 +52,20 @@ impl Client {
         self.later_unary(Kind::Read, request, methods::SEARCH_FREEZES).await
     }
 
+    /// All freezes of all tenants, or of one.
+    pub async fn list_freezes(&self, tenant: Option<&str>) -> Result<Vec<v1::FreezeInForce>, CallError> {
+        let mut freezes = Vec::new();
+        let mut next = Some(String::new());
+        while let Some(after) = next {
+            let page = Some(v1::Page { after, ..Default::default() });
+            let request = v1::SearchFreezesRequest { tenant: tenant.map(str::to_owned), page, stale: false };
+            let page = self.search_freezes(request).await?;
+            freezes.extend(page.freezes);
+            next = Some(page.next).filter(|next| !next.is_empty());
+        }
+        Ok(freezes)
+    }
+
     /// The names of these subjects that are new, and differ from another name only in case, spaces or invisible
     /// characters.
     pub async fn search_twins(&self, subjects: Vec<v1::TwinSubject>) -> Result<Vec<v1::Twin>, CallError> {

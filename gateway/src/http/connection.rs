@@ -70,6 +70,14 @@ impl Phases {
         }
     }
 
+    /// Notes that the bytes since the last answer were only the rest of its request.
+    pub(super) fn end_arrival(&self) {
+        let mut phase = self.0.lock();
+        if matches!(*phase, Phase::Arriving(_)) {
+            *phase = Phase::Idle(Instant::now());
+        }
+    }
+
     /// `is_taken` is false if the write has to wait because the caller does not read.
     fn note_write(&self, is_taken: bool) {
         let mut phase = self.0.lock();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::HeaderValue;
-use axum::http::header::CONNECTION;
+use axum::http::header::{CONNECTION, EXPECT};
 use holdfast_ceiling::{Seat, Seats};
 use holdfast_tls::{Acceptor, Connection, Incoming};
 use holdfast_wake_relay::relay_wakes;
@@ -21,6 +21,7 @@ use tracing::{Instrument, Span};
 
 use super::Paths;
 use super::connection::{AnswerBody, Phases, Stream};
+use super::request_body::RequestBody;
 use crate::answer::{RecentErrors, RequestNotes, request_id};
 use crate::config::Requests;
 use crate::identity::{ConnectionSeat, site};
@@ -111,6 +112,8 @@ impl Listener {
             let method = request.method().clone();
             let uri = request.uri().clone();
             let recent_errors = Arc::clone(&recent_errors);
+            let waits_for_continue = request.headers().contains_key(EXPECT);
+            let request = request.map(|body| RequestBody::new(body, waits_for_continue, phases.clone()));
             let answer = paths.answer(request.map(Body::new));
             let leaving = Arc::clone(&leaving);
             async move {
@@ -130,6 +133,7 @@ impl Listener {
         let connection = hyper::server::conn::http1::Builder::new()
             // `overdue` limits the time.
             .header_read_timeout(None::<Duration>)
+            .max_header_size(header_limit)
             // This buffer holds the headers. hyper requires at least 8 192 bytes.
             .max_buf_size(header_limit.max(8_192))
             .serve_connection(TokioIo::new(stream), service);

@@ -4,6 +4,7 @@ mod access;
 mod connection;
 mod cors;
 mod listener;
+mod request_body;
 mod router;
 
 pub(crate) use listener::Listener;

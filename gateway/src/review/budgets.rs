@@ -1,6 +1,8 @@
 //! Warns about budgets that allow less than their author expects. A wider budget, such as that of the whole tenant, may
 //! be used up first. Or a new API key has the name of an earlier key, and so inherits its usage.
 
+use std::collections::BTreeSet;
+
 use holdfast_client::{Client, Key, v1};
 use holdfast_proto::convert::labels::tenant_flag;
 use holdfast_proto::ledger::Unit;
@@ -63,9 +65,12 @@ pub async fn above_a_wider_budget(
     }
     let named = Labels::new(labels.iter().map(|label| (label.name.as_str(), label.value.as_str()))).ok()?;
     let group_labels = named.filter(|name| plan.source_of(name) == Some(LabelSource::Tenant));
-    rows.extend(
-        client.with_labels(group_labels).quota_global().await.into_iter().flat_map(|quota| quota.lines),
-    );
+    // A query with labels leaves out the limits that are not keyed by all of them, so each set of labels needs its own.
+    let global_budgets = list_wider_budgets(plan, limit).filter(|wider| wider.scope.level == Level::Global);
+    for names in global_budgets.map(|wider| &wider.labels).collect::<BTreeSet<_>>() {
+        let keyed = group_labels.filter(|name| names.iter().any(|key| key == name));
+        rows.extend(client.with_labels(keyed).quota_global().await.into_iter().flat_map(|quota| quota.lines));
+    }
 
     // Find the smallest wider budget that is below the new amount.
     let wider_budgets =

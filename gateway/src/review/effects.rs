@@ -6,14 +6,18 @@ use std::sync::Arc;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy, list_freeze_scopes};
 use holdfast_client::{Amounts, Client, v1};
 use holdfast_proto::json::words::argument;
+use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::UserId;
+use holdfast_proto::ledger::ids::{CredentialId, RouteName};
 use holdfast_proto::ledger::labels::LineageId;
 use holdfast_proto::ledger::plan::{LabelSource, Match, Plan, PlanError, TenantRecord, pattern_matches};
 use holdfast_proto::ledger::record::FreezeScope;
 use holdfast_proto::ledger::rules::RULES_VERSION_MAX;
+use holdfast_proto::words::Word;
 
 use super::Review;
+use super::budgets::amount_text;
 
 /// A warning if the amount of this subject applies to no request, or to none of a gateway.
 pub fn warn_of_amount(plan: &Plan, subject: &LineageId) -> Option<String> {
@@ -60,6 +64,33 @@ pub async fn warn_of_tier(client: &Client, plan: &Plan, tenant: &str, record: &T
 pub fn warn_of_freeze(plan: &Plan, scope: &FreezeScope) -> Option<String> {
     let warnings = [warn_of_frozen_model(plan, scope), warn_of_frozen_region(plan, scope)];
     warnings.into_iter().flatten().reduce(|first, second| format!("{first}. Also, {second}"))
+}
+
+/// A warning if a key that has just been made does not work.
+pub async fn warn_of_stopped_key(client: &Client, id: &CredentialId) -> Option<String> {
+    let key = match client.credential(id.as_str()).await {
+        Ok(key) => key,
+        Err(error) => return Some(format!("it is not known whether a freeze stops this key: {error}")),
+    };
+    if !key.stopped.is_empty() {
+        return Some(format!("this key does not work: {}", key.stopped));
+    }
+    let freeze = key.freeze?;
+    let why = match freeze.kind() {
+        v1::FreezeKind::Close => "its tenant is closed".to_owned(),
+        v1::FreezeKind::Person => "its user is frozen or removed".to_owned(),
+        v1::FreezeKind::Unspecified if freeze.route == RouteName::ALL => "a freeze stops it".to_owned(),
+        v1::FreezeKind::Unspecified => format!("a freeze stops it on the route {:?}", freeze.route),
+    };
+    Some(format!("requests with this key are refused, because {why}"))
+}
+
+/// A warning if the running period of a budget has less than the amount that has just been set. `after` is its balance.
+pub fn warn_of_period(plan: &Plan, after: &v1::QuotaLine) -> Option<String> {
+    let (limit, amount) = after.limit.zip(after.amount).filter(|(limit, amount)| limit < amount)?;
+    let unit = Unit::of_number(after.unit)?;
+    let [limit, amount] = [limit, amount].map(|amount| amount_text(plan, unit, amount));
+    Some(format!("this period has only {limit} instead of {amount}, because adjustments have taken from it"))
 }
 
 /// A warning if models are still frozen for the same callers after an unfreeze. One of them may be a name

@@ -1,28 +1,15 @@
-//! Finds the freezes that a new plan ends. A freeze names a route of the plan, and perhaps a label. It no longer stops
+//! Finds the freezes that a new plan ends. A freeze may name one route of the plan, and perhaps a label. It no longer stops
 //! requests that go to another route, or that lose the label.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_client::{CallError, Client, v1};
+use holdfast_client::v1;
 use holdfast_proto::convert::labels::subject_flags;
 use holdfast_proto::json::words::argument;
+use holdfast_proto::ledger::ids::RouteName;
 use holdfast_proto::ledger::plan::{Match, Plan, pattern_of};
-use holdfast_proto::people::FREEZE_REASON;
 
 use super::requests::{EXAMPLES_MAX, Example, examples};
-
-/// All freezes.
-pub(super) async fn list_freezes(client: &Client) -> Result<Vec<v1::FreezeInForce>, CallError> {
-    let mut freezes = Vec::new();
-    let mut next = Some(String::new());
-    while let Some(after) = next {
-        let page = Some(v1::Page { after, ..Default::default() });
-        let page = client.search_freezes(v1::SearchFreezesRequest { page, ..Default::default() }).await?;
-        freezes.extend(page.freezes);
-        next = Some(page.next).filter(|next| !next.is_empty());
-    }
-    Ok(freezes)
-}
 
 /// False: the freezes need not be read.
 pub(super) fn may_end_freezes(before: &Plan, after: &Plan) -> bool {
@@ -40,6 +27,7 @@ pub(super) fn describe_ended_freezes(
     let frozen: BTreeSet<(&str, String)> = freezes
         .iter()
         .filter_map(|freeze| freeze.scope.as_ref())
+        .filter(|scope| scope.kind() == v1::FreezeKind::Unspecified)
         .map(|scope| (scope.route.as_str(), write_flags(scope)))
         .collect();
     // Thousands of freezes may differ only in the tenant or the user.
@@ -49,17 +37,16 @@ pub(super) fn describe_ended_freezes(
         let Some(scope) = freeze.scope.as_ref().filter(|scope| has_route(before, &scope.route)) else {
             continue;
         };
-        // `person unfreeze` finds its freezes by their reason. `person freeze` would be the wrong advice: it also stops
-        // a removed person's name in the tenants where it was reinstated.
-        let new_reason = argument(if freeze.reason == FREEZE_REASON { FREEZE_REASON } else { "moved" });
         let flags = write_flags(scope);
         let new_routes = known_routes
             .entry((&scope.route, &scope.model, &scope.region))
             .or_insert_with(|| find_new_routes(scope, before, after));
         let commands: Vec<String> = new_routes
             .iter()
-            .filter(|route| !frozen.contains(&(**route, flags.clone())))
-            .map(|route| format!("`holdfast route freeze {}{flags} --reason {new_reason}`", argument(route)))
+            .filter(|route| {
+                [route, RouteName::ALL].iter().all(|route| !frozen.contains(&(*route, flags.clone())))
+            })
+            .map(|route| format!("`holdfast route freeze {}{flags} --reason moved`", argument(route)))
             .collect();
         let lost_label = scope.labels.iter().find(|label| {
             before.source_of(&label.name).is_some_and(|source| after.source_of(&label.name) != Some(source))
@@ -85,7 +72,7 @@ pub(super) fn describe_ended_freezes(
 }
 
 fn has_route(plan: &Plan, name: &str) -> bool {
-    plan.routes.iter().any(|route| route.name.as_str() == name)
+    name == RouteName::ALL || plan.routes.iter().any(|route| route.name.as_str() == name)
 }
 
 fn find_route<'a>(plan: &'a Plan, example: &Example) -> Option<&'a str> {
@@ -109,7 +96,7 @@ fn find_new_routes<'a>(scope: &v1::FreezeScope, before: &Plan, after: &'a Plan) 
 
 /// The flags of `route freeze` for this scope, each after a space.
 fn write_flags(scope: &v1::FreezeScope) -> String {
-    let v1::FreezeScope { tenant, user, route: _, model, region, labels } = scope.clone();
+    let v1::FreezeScope { tenant, user, model, region, labels, .. } = scope.clone();
     subject_flags(&v1::LimitSubject {
         tenant: Some(tenant),
         user,

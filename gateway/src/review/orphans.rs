@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use holdfast_client::{CallError, Client, v1};
 use holdfast_proto::convert::labels::subject_flags;
+use holdfast_proto::ledger::ids::RouteName;
 use holdfast_proto::ledger::plan::{LabelSource, Plan};
 
-use super::freezes::list_freezes;
 use super::{NAMED_MAX, format_count, format_first_names, if_there};
 
 /// A name of a plan, with the kind of thing that uses it.
@@ -117,7 +117,9 @@ pub async fn describe_orphans(client: &Client, plan: &Plan) -> Result<Vec<String
     search.read_records().await?;
     if_there(search.read_amounts().await)?;
     if_there(search.read_labels().await)?;
-    for scope in if_there(list_freezes(client).await)?.into_iter().flatten().filter_map(|freeze| freeze.scope)
+    let freezes = if_there(client.list_freezes(None).await)?.unwrap_or_default();
+    for scope in
+        freezes.into_iter().filter_map(|freeze| freeze.scope).filter(|scope| scope.route != RouteName::ALL)
     {
         search.note(Reference::RouteOfFreeze(scope.route), || scope.tenant);
     }

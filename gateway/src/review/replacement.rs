@@ -8,7 +8,7 @@ use holdfast_proto::ledger::limits::{PLAN_BYTES_MAX, PLANS_KEPT_MIN};
 use holdfast_proto::ledger::plan::{Limit, ParsedPlan, Period, Plan, PlanError};
 use holdfast_proto::words::Word;
 
-use super::freezes::{describe_ended_freezes, list_freezes, may_end_freezes};
+use super::freezes::{describe_ended_freezes, may_end_freezes};
 use super::orphans::describe_new_orphans;
 use super::twins::warn_of_plan;
 use super::undoing::{Publication, describe_undone};
@@ -111,7 +111,7 @@ async fn list_problems(client: &Client, next: v1::plan_ref::Plan) -> Result<Repl
     let mut others = Vec::from_iter(warn_of_plan(client, before.plan(), after.plan()).await);
     others.extend(gains::warn_of_plan(client, before.plan(), after.plan()).await);
     if may_end_freezes(before.plan(), after.plan()) {
-        let freezes = if_there(list_freezes(client).await)?.unwrap_or_default();
+        let freezes = if_there(client.list_freezes(None).await)?.unwrap_or_default();
         let ended = run_blocking(move || Some(describe_ended_freezes(&freezes, before.plan(), after.plan())));
         lifted.extend(ended.await.unwrap_or_default());
     }

@@ -6,6 +6,7 @@ mod explain;
 mod forms;
 mod lists;
 mod plans;
+mod previews;
 mod roles;
 mod standing;
 mod twins;

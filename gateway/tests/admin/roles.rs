@@ -60,6 +60,18 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
         r#"{"subject": {"limit": "department", "labels": {"department": "research"}}, "amount": "900.$N EUR"}"#,
         &["P"],
     ),
+    (
+        "previewAmount",
+        "POST /amounts/preview",
+        r#"{"subject": {"limit": "person", "tenant": "$T", "user": "$U"}, "amount": "30 EUR"}"#,
+        LED_CHANGE,
+    ),
+    (
+        "previewAdjustment",
+        "POST /adjustments/preview",
+        r#"{"subject": {"limit": "person", "tenant": "$T", "user": "$U"}, "grant": 5, "reason": ""}"#,
+        LED_CHANGE,
+    ),
     ("listAmounts", "GET /amounts?tenant=$T", "", LED),
     ("listAmounts", "GET /amounts", "", &["LGOP"]),
     ("removeAmount", "DELETE /amounts?limit=person&tenant=$T&user=$U", "", LED_CHANGE),
@@ -143,6 +155,7 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
     ("listDisputes", "GET /disputes", "", &["OP"]),
     ("confirmDispute", "POST /disputes/$ID/confirm", r#"{"bookings": 1, "reason": "r"}"#, OPERATORS),
     ("voidDispute", "POST /disputes/$ID/void", r#"{"reason": "r"}"#, OPERATORS),
+    ("previewReversal", "GET /usage/requests/$ID/reverse", "", OPERATORS),
     ("reverseRequest", "POST /usage/requests/$ID/reverse", r#"{"reason": "r"}"#, OPERATORS),
     (
         "reverseRequest",
@@ -223,7 +236,9 @@ async fn prepare(company: &Company, operation: &str, (tenant, user): (&str, &str
             let key = json!({"name": format!("made{number}"), "tenant": tenant, "user": user});
             return company.ask(201, OPERATOR, "POST /keys", key).await["id"].as_str().unwrap().to_owned();
         }
-        "getRequest" | "reverseRequest" => return company.spend(tenant, user, 1, 1).await,
+        "getRequest" | "previewReversal" | "reverseRequest" => {
+            return company.spend(tenant, user, 1, 1).await;
+        }
         "listDisputes" | "confirmDispute" | "voidDispute" => {
             return company.spend(tenant, &format!("{user}{number}"), 200_000, 1).await;
         }

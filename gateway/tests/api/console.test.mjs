@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 
-import { exactMoney, formatPrices, formatSums, money, percent, price } from "../../src/api/console/assets/text/amounts.js";
+import { exactMoney, formatPrices, formatSums, money, parseNumber, percent, price, unambiguous } from "../../src/api/console/assets/text/amounts.js";
 import { toCsv } from "../../src/api/console/assets/text/csv.js";
 import { hunks, merge, patched } from "../../src/api/console/assets/text/lines.js";
 
@@ -51,6 +51,48 @@ test("exact money loses no digit", () => {
     const micros = BigInt(Array.from({ length: 1 + below(24) }, () => below(10)).join("")) * (below(2) ? 1n : -1n);
     const [whole, fraction] = exactMoney(micros, "USD").replace(/[$,]/g, "").split(".");
     assert.equal(BigInt(whole + fraction.padEnd(6, "0")), micros);
+  }
+});
+
+const DOLLARS = { names: ["USD", "$"], isMoney: true };
+const TOKENS = { names: ["tokens", "token"], isMoney: false };
+
+test("a typed number may have its unit, groups of digits and a suffix", () => {
+  for (const [unit, wanted, texts] of [
+    [DOLLARS, "75", ["75", " $75 ", "$ 75", "75 usd", "75\u00a0USD", "075"]],
+    [DOLLARS, "2500000.25", ["$2,500,000.25", "25,00,000.25", "2\u202f500\u202f000.25", "2’500’000.25", "2_500_000.25"]],
+    [DOLLARS, "0.125", ["0.125", ".125"]],
+    [DOLLARS, "1500", ["$1,500", "$1.5K", "1.50k"]],
+    [TOKENS, "1250", ["1,250", "1,250 tokens", "1.25K"]],
+  ]) {
+    for (const text of texts) {
+      for (const knowsDecimalComma of [false, true]) assert.deepEqual(parseNumber(text, unit, knowsDecimalComma), { digits: wanted }, text);
+    }
+  }
+});
+
+test("a typed number that is unclear is refused", () => {
+  const malformed = ["", "$", ".", "K", "-1", "1e3", "3,7", "3,70", "0,700", "12,34,5", "1234,567", "1.000,50", "1,000 000", "1 0", "€5", "5 EUR", "5m", "2.000", "2.500"];
+  for (const text of malformed) {
+    for (const unit of [DOLLARS, TOKENS]) assert.ok(parseNumber(text, unit, false).problem, text);
+  }
+  assert.ok(parseNumber("0.0000001", DOLLARS).problem);
+  assert.ok(parseNumber("1.5", TOKENS).problem);
+  assert.match(parseNumber("2.500", DOLLARS, false).problem, /write 2500 or 2\.50$/);
+  for (const [text, digits] of [["3,125", "3125"], ["3.125", "3.125"]]) {
+    assert.deepEqual(parseNumber(text, DOLLARS, false), { digits });
+    assert.match(parseNumber(text, DOLLARS, true).problem, /write 3125 or 3\.1250$/);
+  }
+});
+
+test("money that is printed or prefilled is read back as the same amount", () => {
+  const below = seeded(41);
+  const read = (text, knowsDecimalComma) => exactMoney(toMicros(parseNumber(text, DOLLARS, knowsDecimalComma).digits), "USD");
+  const toMicros = (digits) => digits.split(".")[0] + (digits.split(".")[1] ?? "").padEnd(6, "0");
+  for (let round = 0; round < 2000; round++) {
+    const printed = exactMoney(BigInt(below(10 ** (1 + below(9)))) * 10n ** BigInt(below(7)), "USD");
+    assert.equal(read(printed, false), printed);
+    assert.equal(read(unambiguous(printed.replace(/[$,]/g, "")), true), printed);
   }
 });
 

@@ -66,3 +66,44 @@ async fn http_2_is_refused_by_name() {
     assert_eq!((answer[12], usize::from(answer[11])), (7, answer.len() - 18), "GOAWAY is the last frame");
     assert!(answer.ends_with(b"this port speaks HTTP/1.1, not HTTP/2"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_that_sends_its_whole_body_first_gets_the_early_answer() {
+    let world = World::new(&plan("", LIMITS)).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let mut connection = connect(&gateway).await;
+    let body = vec![b' '; 17 << 20];
+    for (caller, status) in [("x-tenant: acme", "413"), ("authorization: Bearer hf_wrong", "401")] {
+        let head = format!(
+            "POST /v1/chat/completions HTTP/1.1\r\n{caller}\r\ncontent-length: {}\r\n\r\n",
+            body.len()
+        );
+        connection.write_all(head.as_bytes()).await.unwrap();
+        connection.write_all(&body).await.unwrap();
+        let mut answer = Vec::new();
+        connection.read_buf(&mut answer).await.unwrap();
+        while !answer.trim_ascii_end().ends_with(b"}") {
+            assert!(connection.read_buf(&mut answer).await.unwrap() > 0);
+        }
+        assert!(
+            answer.starts_with(format!("HTTP/1.1 {status}").as_bytes()),
+            "{}",
+            String::from_utf8_lossy(&answer)
+        );
+    }
+    ask(&mut connection).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn headers_have_their_stated_maximum() {
+    let world = World::new(&plan("", LIMITS)).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    for (bytes, status) in [(65_000, "200"), (66_000, "431"), (100_000, "431")] {
+        let mut connection = connect(&gateway).await;
+        let head =
+            format!("GET /livez HTTP/1.1\r\nconnection: close\r\nx-long: {}\r\n\r\n", "a".repeat(bytes));
+        connection.write_all(head.as_bytes()).await.unwrap();
+        let answer = String::from_utf8(rest(&mut connection).await).unwrap();
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{bytes}: {answer}");
+    }
+}

@@ -93,7 +93,7 @@ async fn a_grant_counts_when_a_lead_changes_the_amount() {
     let (lea, ledger) = (company.as_person(json!({"sub": "lea", "leads": "acme"})), &company.world.ledger);
     let ada = || subject("person", "acme", "ada");
     lea.adjust(&adjustment(&lea, ada(), Adjustment::Grant(60))).await.unwrap();
-    assert_denied(lea.set_amount(&amount(ada(), 41)).await, "60 of grants and boosts");
+    assert_denied(lea.set_amount(&amount(ada(), 41)).await, "60 requests of grants and boosts");
     lea.set_amount(&amount(ada(), 40)).await.unwrap();
     assert_eq!(company.world.line("acme", Some("ada"), "person").await.limit, Some(100));
 

@@ -211,7 +211,8 @@ async fn the_keys_of_a_removed_name_come_back_for_one_tenant_or_for_all() {
     add_route(&company).await;
     until(&company.gateway, "hf_shop", 401, "has removed").await;
     let operator = company.provider.token(json!({"sub": "op", "role": "operator"}));
-    let lift = json!({"tenant": "shop", "user": "ada", "route": "all", "reason": "another Ada"});
+    let lift =
+        json!({"tenant": "shop", "user": "ada", "route": "*", "kind": "person", "reason": "another Ada"});
     assert_eq!(company.call(&operator, "POST /freezes/lift", lift).await.status, 200);
     until(&company.gateway, "hf_shop", 200, "").await;
     until(&company.gateway, "hf_acme", 401, "has removed").await;
@@ -268,7 +269,6 @@ async fn explain_refuses_a_key_that_does_not_work() {
     company.world.ledger.issue_key(&expired, "test".parse().unwrap()).await.unwrap();
     company.by_role("operator", "POST /people/frozen/freeze").await;
     company.by_role("operator", "POST /people/removed/remove").await;
-    // The acts have also frozen the names, but not on this new route.
     add_route(&company).await;
 
     let operator = company.provider.token(json!({"sub": "op", "role": "operator"}));
@@ -287,18 +287,20 @@ async fn explain_refuses_a_key_that_does_not_work() {
         .await;
     }
 
-    // A front end may name these users, so the request is admitted.
+    // The names are frozen where they have keys. A front end of another tenant may name them, and is admitted.
     let lead = company.provider.token(json!({"sub": "lea", "leads": "acme"}));
     let stranger = company.provider.token(json!({"sub": "leo", "leads": "beta"}));
     for (user, words) in [("working", None), ("frozen", Some("is frozen")), ("removed", Some("was removed"))]
     {
-        for (token, tenant, words) in
-            [(&operator, "acme", words), (&lead, "acme", words), (&stranger, "beta", None)]
-        {
+        for (token, tenant, is_admitted, words) in [
+            (&lead, "acme", words.is_none(), words),
+            (&operator, "beta", true, words),
+            (&stranger, "beta", true, None),
+        ] {
             let question =
                 json!({"tenant": tenant, "user": user, "route": "later", "amounts": {"tokens": 1}});
             let answer = company.call(token, "POST /explain", question).await.document();
-            assert_eq!(answer["admitted"], true, "{answer}");
+            assert_eq!(answer["admitted"], is_admitted, "{answer}");
             let warning = answer["warning"].as_str();
             assert_eq!(warning.is_some(), words.is_some(), "{answer}");
             assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()), "{answer}");

@@ -255,7 +255,7 @@ impl Subject {
 
     /// The subject of a freeze.
     pub fn of_freeze(scope: &FreezeScope, labels: &Labels) -> Option<Subject> {
-        let FreezeScope { tenant, user, route, model, region } = scope;
+        let FreezeScope { tenant, user, route, model, region, .. } = scope;
         Subject::from_names([
             Some(tenant.as_str()),
             text!(user),
@@ -274,7 +274,7 @@ impl Subject {
 
     /// The smallest request of a subject with a tenant and a route.
     pub fn request(&self) -> Option<Request> {
-        let FreezeScope { tenant, user, route, model, region } = self.freeze_scope()?;
+        let FreezeScope { tenant, user, route, model, region, .. } = self.freeze_scope()?;
         let amounts = Amounts::NONE.with(Unit::Tokens, 1);
         let minimum = Amounts::NONE;
         Some(Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None })
@@ -283,6 +283,7 @@ impl Subject {
     /// The freeze of a subject with a tenant and a route.
     pub fn freeze_scope(&self) -> Option<FreezeScope> {
         Some(FreezeScope {
+            kind: Default::default(),
             tenant: named(self.get(Dimension::Tenant)?),
             user: self.get(Dimension::User).map(named),
             route: named(self.get(Dimension::Route)?),

@@ -123,7 +123,7 @@ pub struct FrozenSubject {
 
 impl FrozenSubject {
     fn matches(&self, scope: &FreezeScope) -> bool {
-        let FreezeScope { tenant, user, route, model, region } = scope;
+        let FreezeScope { tenant, user, route, model, region, .. } = scope;
         self.tenant == tenant.as_str()
             && self.user.as_deref() == user.as_ref().map(UserId::as_str)
             && self.route == route.as_str()

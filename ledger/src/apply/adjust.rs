@@ -13,6 +13,7 @@ use crate::event::EventKind;
 use crate::exact::Exact;
 use crate::ids::{AdjustmentId, ReservationId};
 use crate::labels::{Labels, LineageId};
+use crate::plan::Limit;
 use crate::record::{Lane, Leg, Lineage, LineageKey};
 use crate::rules::{ADJUSTMENT_KEYS, Need};
 use crate::usage::{Booking, BookingKind, Change, Details, Who};
@@ -77,7 +78,7 @@ impl Book {
     }
 
     /// Checks that the active plan has the limit, and that the limit is keyed by exactly the values that are given.
-    fn check_limit_and_scope(&self, key: &LineageId) -> Result<(), Refusal> {
+    pub(crate) fn check_limit_and_scope(&self, key: &LineageId) -> Result<&Limit, Refusal> {
         let plan = &self.generations.plan().ok_or_else(no_plan_refusal)?.published.plan;
 
         let limit = plan
@@ -88,7 +89,7 @@ impl Book {
                 format!("limit {} is keyed by {}: give exactly these values", limit.id, limit.scope_text());
             return Err(invalid("limit", problem));
         }
-        Ok(())
+        Ok(limit)
     }
 
     /// A copy of the lineage as it is now, with its row index if the book has it. A copy, because a refused adjustment

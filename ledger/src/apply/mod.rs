@@ -24,8 +24,8 @@ use crate::member::RetireMember;
 use crate::registry::WriteEntry;
 use crate::rules::{
     ACT_EVENTS, CEILING_REFUSALS, DISPUTES, KEY_OPTIONS, LABELS_NEED, MEMBER_CHANGES, Need, RECORD_NEED,
-    REFUNDS, REGISTRY, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_holder, need_of_shards,
-    need_of_webhook, needs_version,
+    REFUNDS, REGISTRY, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_freeze, need_of_holder,
+    need_of_shards, need_of_webhook, needs_version,
 };
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
 use crate::traffic::ReportTraffic;
@@ -41,6 +41,7 @@ mod correct;
 mod freeze;
 mod issue_shard;
 mod lower_hold;
+mod older_freezes;
 mod publish_plan;
 mod raise_rules;
 mod record_act;
@@ -73,6 +74,7 @@ mod unfreeze;
 mod write_entry;
 
 pub use lower_hold::LowerHold;
+pub use older_freezes::PERSON_REASON;
 
 // `table.rs` explains the entries. Who may send a command is in `proto/src/access.rs`.
 table::commands! {
@@ -144,13 +146,17 @@ table::commands! {
         needs: needs_version(SUBJECT_AMOUNTS, "an amount for one subject"),
         actor: Some(&mut it.actor),
     }
-    /// An operator stops admissions for a subject and route.
+    /// An operator stops admissions for a subject, on one route or on all.
     Freeze(Freeze) {
-        apply: book.apply_freeze(it, context.labels.all()), needs: None, actor: Some(&mut it.actor),
+        apply: book.apply_freeze(it, context.labels.all()),
+        needs: need_of_freeze(it.scope.kind),
+        actor: Some(&mut it.actor),
     }
     /// Lift a freeze.
     Unfreeze(Unfreeze) {
-        apply: Ok(book.apply_unfreeze(it, context.labels.all())), needs: None, actor: Some(&mut it.actor),
+        apply: Ok(book.apply_unfreeze(it, context.labels.all())),
+        needs: need_of_freeze(it.scope.kind),
+        actor: Some(&mut it.actor),
     }
     /// Book an operator's adjustment.
     Adjust(Box<Adjust>) {

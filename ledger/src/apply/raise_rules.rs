@@ -4,7 +4,7 @@ use crate::answer::Answer;
 use crate::book::Book;
 use crate::event::EventKind;
 use crate::ids::ActorName;
-use crate::rules::{FULL_BUCKETS, RULES_VERSION_MAX, SHORTFALLS, SPENT_ALERTS};
+use crate::rules::{FREEZE_KINDS, FULL_BUCKETS, RULES_VERSION_MAX, SHORTFALLS, SPENT_ALERTS};
 
 impl Book {
     pub(super) fn apply_raise_rules(&mut self, rules_version: u32, actor: Option<&ActorName>) -> Answer {
@@ -35,6 +35,9 @@ impl Book {
         }
         if self.header.rules_version < SHORTFALLS && rules_version >= SHORTFALLS {
             self.header.refilling_generations = self.header.generation;
+        }
+        if self.header.rules_version < FREEZE_KINDS && rules_version >= FREEZE_KINDS {
+            self.join_older_freezes();
         }
         let raised = rules_version > self.header.rules_version;
         self.header.rules_version = self.header.rules_version.max(rules_version);

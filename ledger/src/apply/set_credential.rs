@@ -10,13 +10,13 @@ use crate::answer::{Answer, Refusal};
 use crate::book::Book;
 use crate::command::{RemoveCredential, SetCredential, SetKey};
 use crate::credential::{CredentialRow, Holder, KeyOptions, SetKeyExpiry};
-use crate::event::EventKind;
-use crate::ids::{CredentialId, LimitId};
+use crate::event::{CredentialChange, EventKind};
+use crate::ids::{ActorName, CredentialId, LimitId};
 use crate::labels::{LineageId, SetAmount};
 use crate::limits::{CREDENTIALS_MAX, CREDENTIALS_MAX_EARLIER};
 use crate::plan::{LabelSource, Override};
 use crate::record::Lane;
-use crate::rules::KEY_OPTIONS;
+use crate::rules::{CREDENTIAL_CHANGES, ENDING_KEY_FREEZES, KEY_OPTIONS};
 
 impl Book {
     pub(super) fn apply_set_key(&mut self, key: &SetKey) -> Result<Answer, Refusal> {
@@ -95,13 +95,12 @@ impl Book {
             set_at_ms,
             actor: actor.clone(),
         };
-        self.put_credential(row);
-        self.push_event(EventKind::CredentialSet {
-            id: id.clone(),
-            tenant: credential.holder.tenant().cloned(),
-            removed: false,
-            actor: actor.clone(),
-        });
+        let change = match existing {
+            None => CredentialChange::Created,
+            Some(old) if old.credential.secret_hash != credential.secret_hash => CredentialChange::Rotated,
+            Some(_) => CredentialChange::Edited,
+        };
+        self.change_credential(row, change, actor);
         Ok(true)
     }
 
@@ -116,27 +115,43 @@ impl Book {
             return Err(invalid("expires_at_ms", "has passed"));
         }
         row.credential.expires_at_ms = *expires_at_ms;
-        let tenant = row.credential.holder.tenant().cloned();
-        self.put_credential(row);
-        self.push_event(EventKind::CredentialSet {
-            id: id.clone(),
-            tenant,
-            removed: false,
-            actor: actor.clone(),
-        });
+        self.change_credential(row, CredentialChange::Expiry, actor);
         Ok(Answer::Credential { changed: true })
     }
 
     pub(super) fn apply_remove_credential(&mut self, remove: &RemoveCredential) -> Answer {
         let RemoveCredential { id, actor } = remove;
         let Some(row) = self.take_credential(id) else { return Answer::Credential { changed: false } };
+        let tenant = row.credential.holder.tenant();
         self.push_event(EventKind::CredentialSet {
-            id: row.id,
-            tenant: row.credential.holder.tenant().cloned(),
+            id: id.clone(),
+            tenant: tenant.cloned(),
             removed: true,
+            change: None,
+            expires_at_ms: None,
             actor: actor.clone(),
         });
+        if let Some(tenant) = tenant
+            && self.header.rules_version >= ENDING_KEY_FREEZES
+        {
+            self.lift_key_freezes(tenant, id, actor);
+        }
         Answer::Credential { changed: true }
+    }
+
+    /// Stores a credential, and writes the event.
+    fn change_credential(&mut self, row: CredentialRow, change: CredentialChange, actor: &ActorName) {
+        let change = (self.header.rules_version >= CREDENTIAL_CHANGES).then_some(change);
+        let event = EventKind::CredentialSet {
+            id: row.id.clone(),
+            tenant: row.credential.holder.tenant().cloned(),
+            removed: false,
+            change,
+            expires_at_ms: change.and(row.credential.expires_at_ms),
+            actor: actor.clone(),
+        };
+        self.put_credential(row);
+        self.push_event(event);
     }
 
     /// Stores a credential. It replaces the one with the same id.

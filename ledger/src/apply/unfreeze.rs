@@ -3,16 +3,17 @@
 use crate::answer::Answer;
 use crate::book::{Book, CountChange, RowKind, hash_freeze};
 use crate::command::Unfreeze;
+use crate::credential::KeyOptions;
 use crate::event::EventKind;
+use crate::ids::{ActorName, CredentialId, TenantId};
 use crate::labels::Labels;
+use crate::record::{Freeze, FreezeScope};
 
 impl Book {
     pub(super) fn apply_unfreeze(&mut self, unfreeze: &Unfreeze, labels: Labels) -> Answer {
-        let Some(freeze) = self.freezes.remove(&(unfreeze.scope.clone(), labels)) else {
+        let Some(freeze) = self.remove_freeze(unfreeze.scope.clone(), labels) else {
             return Answer::Unfrozen { changed: false };
         };
-        self.small_sum = self.small_sum.wrapping_sub(hash_freeze(&freeze));
-        self.derived.shares.count(Some(&freeze.scope.tenant), RowKind::Freeze, CountChange::Removed);
         self.push_event(EventKind::Unfrozen {
             scope: freeze.scope,
             labels: freeze.labels,
@@ -20,5 +21,24 @@ impl Book {
             reason: unfreeze.reason.clone(),
         });
         Answer::Unfrozen { changed: true }
+    }
+
+    /// Lifts the freezes of a removed key, which would otherwise stop a new key with its name.
+    pub(super) fn lift_key_freezes(&mut self, tenant: &TenantId, id: &CredentialId, actor: &ActorName) {
+        let labels = KeyOptions::default().labels_of(id);
+        let of_tenant = self.freezes_from(tenant).take_while(|freeze| freeze.scope.tenant == *tenant);
+        let scopes: Vec<FreezeScope> =
+            of_tenant.filter(|freeze| freeze.labels == labels).map(|freeze| freeze.scope.clone()).collect();
+        for scope in scopes {
+            let unfreeze = Unfreeze { scope, actor: actor.clone(), reason: "the key is removed".to_owned() };
+            self.apply_unfreeze(&unfreeze, labels.clone());
+        }
+    }
+
+    pub(super) fn remove_freeze(&mut self, scope: FreezeScope, labels: Labels) -> Option<Freeze> {
+        let freeze = self.freezes.remove(&(scope, labels))?;
+        self.small_sum = self.small_sum.wrapping_sub(hash_freeze(&freeze));
+        self.derived.shares.count(Some(&freeze.scope.tenant), RowKind::Freeze, CountChange::Removed);
+        Some(freeze)
     }
 }

@@ -206,12 +206,16 @@ fn write_kind(kind: &EventKind, out: &mut RowBytes) {
             out.put_u8(u8::from(*removed));
             out.put_text(actor.as_str());
         }
-        EventKind::CredentialSet { id, tenant, removed, actor } => {
+        EventKind::CredentialSet { id, tenant, removed, change, expires_at_ms, actor } => {
             out.put_u8(30);
             out.put_text(id.as_str());
             out.put_optional_text(tenant.as_ref().map(TenantId::as_str));
             out.put_u8(u8::from(*removed));
             out.put_text(actor.as_str());
+            if let Some(change) = change {
+                out.put_u8(*change as u8);
+                out.put_option(*expires_at_ms);
+            }
         }
         EventKind::RulesRaised { rules_version, actor } => {
             out.put_u8(35);

@@ -17,7 +17,7 @@ use crate::ids::ReservationId;
 use crate::limits::LAST_RUNS_KEPT_MAX;
 use crate::plan::Level;
 use crate::record::{Account, Columns, Leg, LimitKind, Lineage};
-use crate::rules::USAGE_RECORD;
+use crate::rules::{USAGE_RECORD, WITHHELD_IN_ROWS};
 use crate::shard::Shard;
 use crate::unit::{Amounts, Unit};
 use crate::usage::{Booked, Booking, BookingKind, Change, Content, Details, LastRun, Row, RowLeg, Rows, Who};
@@ -90,11 +90,16 @@ impl Book {
     /// and what comes back.
     #[inline]
     pub(crate) fn add_leg(&mut self, leg: &Leg, change: i128, of_shard: (u64, u64)) {
+        self.add_corrected_leg(leg, change, of_shard, None);
+    }
+
+    /// As [`Book::add_leg`], with [`RowLeg::withheld`].
+    #[inline]
+    fn add_corrected_leg(&mut self, leg: &Leg, change: i128, of_shard: (u64, u64), withheld: Option<u64>) {
         let lineage = self.lineages.get(leg.lineage);
-        if lineage.kind != LimitKind::Total
-            || (change == 0 && of_shard.0 == of_shard.1)
-            || !self.is_recording()
-        {
+        let withheld = withheld.filter(|_| self.header.rules_version >= WITHHELD_IN_ROWS);
+        let says_nothing = change == 0 && of_shard.0 == of_shard.1 && withheld.is_none();
+        if lineage.kind != LimitKind::Total || says_nothing || !self.is_recording() {
             return;
         }
         let account = self.account(leg).0;
@@ -107,6 +112,7 @@ impl Book {
             balance: account.columns.booked().balance,
             to_shard: of_shard.0,
             from_shard: of_shard.1,
+            withheld,
         };
         self.entry.rows.legs.push(leg);
     }
@@ -139,7 +145,9 @@ impl Book {
             if owner == Level::Tenant {
                 levels[leg_receipt.unit as usize] = owner;
             }
-            self.add_leg(&leg, change(owner, leg_receipt.unit).plus(withheld.on(&leg).into()), (0, 0));
+            let change = change(owner, leg_receipt.unit);
+            let kept = withheld.on(&leg);
+            self.add_corrected_leg(&leg, change.plus(kept.into()), (0, 0), (change < 0).then_some(kept));
         }
         self.add_row(
             Content::Ended(receipt),
@@ -171,9 +179,15 @@ impl Book {
         let legs_before = self.entry.rows.legs.len();
         for leg in &shard.legs {
             let unit = self.lineages.get(leg.lineage).unit;
-            let returned = back.get(unit).unwrap_or(0).minus(withheld.on(leg));
-            let of_shard = (if ends { leg.amount } else { 0 }, returned);
-            self.add_leg(leg, amount(over, unit), of_shard);
+            let returned = back.get(unit).unwrap_or(0);
+            let kept = withheld.on(leg);
+            let of_shard = (if ends { leg.amount } else { 0 }, returned.minus(kept));
+            self.add_corrected_leg(
+                leg,
+                amount(over, unit),
+                of_shard,
+                (!ends && returned > 0).then_some(kept),
+            );
         }
         // Requests that were served from the shard and have their own rows (`in_runs`) must not count again.
         let change = Change::from_fn(|unit| {

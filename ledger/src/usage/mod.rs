@@ -208,6 +208,9 @@ pub struct RowLeg {
     pub to_shard: u64,
     /// What has come back from that shard.
     pub from_shard: u64,
+    /// What a correction has not returned, since an operator had removed that usage already. `None`: the row corrects nothing
+    /// downward, or is older than rules version 17.
+    pub withheld: Option<u64>,
 }
 
 /// The content of a row that has no receipt.

@@ -16,7 +16,7 @@ use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::plan::{Calendar, Period, Plan, TenantRecord};
 use holdfast_ledger::query::QuerySubject;
-use holdfast_ledger::record::{FreezeScope, Lane};
+use holdfast_ledger::record::{FreezeKind, FreezeScope, Lane};
 use holdfast_ledger::usage::reversal::{Recorded, Reverse};
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
 use holdfast_ledger::{
@@ -551,7 +551,7 @@ impl Run {
             "freeze" => Command::Freeze(Freeze {
                 scope: scope(words),
                 actor: actor(),
-                reason: words.option("reason").unwrap_or("abuse").to_owned(),
+                reason: words.option("reason").unwrap_or("abuse").replace('+', " "),
             }),
             "unfreeze" => Command::Unfreeze(Unfreeze {
                 scope: scope(words),
@@ -629,6 +629,11 @@ fn scope(words: &Words) -> FreezeScope {
         route: words.option("route").unwrap_or("chat").parse().unwrap(),
         model: words.option("model").map(|model| model.parse().unwrap()),
         region: words.option("region").map(|region| region.parse().unwrap()),
+        kind: match words.option("kind") {
+            None => FreezeKind::Ordinary,
+            Some("close") => FreezeKind::Close,
+            Some(_) => FreezeKind::Person,
+        },
     }
 }
 

@@ -361,10 +361,11 @@ pub fn event(kind: &EventKind) -> String {
             let did = if *removed { "removed" } else { "set" };
             format!("webhook {did} {tenant} by {actor}")
         }
-        EventKind::CredentialSet { id, tenant, removed, actor } => {
+        EventKind::CredentialSet { id, tenant, removed, change, actor, .. } => {
             let did = if *removed { "removed" } else { "set" };
             let whose = tenant.as_ref().map_or("an operator", |tenant| tenant.as_str());
-            format!("credential {did} {id} of {whose} by {actor}")
+            let change = change.map(|change| format!(": {change:?}")).unwrap_or_default();
+            format!("credential {did} {id} of {whose} by {actor}{change}")
         }
         EventKind::Acted(act) => format!("{} by {}: {}", act.kind, act.actor, act.what.replace('\n', " | ")),
         EventKind::RulesRaised { rules_version, actor } => format!("rules {rules_version} by {actor}"),

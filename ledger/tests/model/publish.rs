@@ -151,7 +151,10 @@ impl Model {
     }
 
     pub fn freeze(&mut self, freeze: &Freeze) -> Verdict {
-        if self.plan().is_none_or(|plan| plan.routes.iter().all(|route| route.name != freeze.scope.route)) {
+        let route = &freeze.scope.route;
+        let is_unknown =
+            |plan: &Plan| route.as_str() != "*" && plan.routes.iter().all(|known| known.name != *route);
+        if self.plan().is_none_or(|plan| is_unknown(plan)) {
             return Verdict::Invalid;
         }
         let subject = Subject::of_freeze(&freeze.scope, &self.sent.named);

@@ -85,8 +85,9 @@ impl Subject {
     }
 
     pub fn of_freeze(scope: &FreezeScope, labels: &Labels) -> Subject {
-        let FreezeScope { tenant, user, route, model, region } = scope;
-        Subject::of([Some(tenant.as_str()), text!(user), Some(route.as_str()), text!(model), text!(region)])
+        let FreezeScope { tenant, user, route, model, region, kind: _ } = scope;
+        let route = Some(route.as_str()).filter(|route| *route != "*");
+        Subject::of([Some(tenant.as_str()), text!(user), route, text!(model), text!(region)])
             .with_labels(labels)
     }
 

@@ -7,6 +7,9 @@ use holdfast_ledger::Book;
 use holdfast_ledger::event::Statement;
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::usage::{Booked, Booking, Content};
+use holdfast_proto::usage::BalanceCheck;
+
+use crate::reverse::recorded::read_rows;
 
 #[derive(Default)]
 pub struct UsageRecord {
@@ -16,6 +19,8 @@ pub struct UsageRecord {
     pub statements: Vec<Arc<Statement>>,
     /// With their times.
     pub bookings: Vec<(u64, Booking)>,
+    /// The check of `holdfast usage verify`.
+    verify: BalanceCheck,
 }
 
 impl UsageRecord {
@@ -53,8 +58,13 @@ impl UsageRecord {
                 _ => {}
             }
         }
+        read_rows(book).try_for_each(|row| self.verify.check_row(row)).map_err(|error| error.to_string())?;
+        let snapshot = book.snapshot();
+        if let Some(problem) = self.verify.clone().finish(&snapshot).problems.pop() {
+            return Err(format!("`usage verify` says: {problem}"));
+        }
         let mut accounts = BTreeMap::new();
-        book.snapshot().each_total(|lineage, account, booked| {
+        snapshot.each_total(|lineage, account, booked| {
             if booked != Booked::default() {
                 accounts.insert(
                     (lineage.key.clone(), account.epoch_start_ms.unwrap_or(0), account.generation),

@@ -106,6 +106,8 @@ pub(crate) struct ContextFields {
     pub(crate) deliveries: Arc<Deliveries>,
     pub(crate) signer: Signer,
     pub(crate) backups: Backups,
+    /// When the node has started.
+    pub(crate) started: Instant,
     /// The last audit since the node has started.
     pub(crate) last_audit: watch::Sender<Option<v1::LastAudit>>,
     /// The node's certificates. `None`: its ports have no TLS.

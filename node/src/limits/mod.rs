@@ -460,8 +460,6 @@ pub const USAGE_STATEMENTS_MAX: usize = 1 << 15;
 
 /// Most digests (hashes of row ranges) in the result of a check of the usage record.
 pub const USAGE_DIGESTS_MAX: u64 = 1_024;
-/// Most problems that a check lists.
-pub const USAGE_PROBLEMS_MAX: usize = 100;
 
 /// Most tunnels that a node carries. Each needs two sockets and some hundred kilobytes.
 pub(crate) const TUNNELS_MAX: usize = 256;

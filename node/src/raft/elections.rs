@@ -55,6 +55,11 @@ impl<R: AsyncRuntime> Elections<R> {
         all.filter(|election| election.age <= ELECTION_KEPT).collect()
     }
 
+    /// The time since the election of a term. `None`: this node has not seen it.
+    pub(crate) fn find_age(&self, term: u64) -> Option<Duration> {
+        self.0.lock().recent.back().filter(|(_, election)| election.term == term).map(|(at, _)| at.elapsed())
+    }
+
     /// Since this node's start.
     pub(crate) fn count_unplanned(&self) -> u64 {
         self.0.lock().unplanned

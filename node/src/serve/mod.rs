@@ -185,6 +185,7 @@ impl Running {
             deliveries: Arc::default(),
             signer: Signer::new(shard_key_path(config)),
             backups: Backups::new(node.inner.shared.disk.wrap(data.disk()), config.storage.free_bytes_min),
+            started: tokio::time::Instant::now(),
             last_audit: watch::Sender::new(None),
             certificates,
             members,

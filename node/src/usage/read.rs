@@ -190,7 +190,7 @@ impl<'a> Reader<'a> {
             from_ms,
             until_ms: until_ms.max(from_ms),
             cause: cause.to_owned(),
-            rows_in_gaps: 0,
+            ..Default::default()
         })
     }
 

@@ -3,6 +3,7 @@
 use holdfast_ledger::credential::expiring::ExpiringKey;
 use holdfast_ledger::event::{Act, Event, EventKind, FORECAST, Progress, REFUSING};
 use holdfast_ledger::plan::{Plan, Wording};
+use holdfast_ledger::record::FreezeKind;
 use holdfast_ledger::unit::{Amounts, Unit};
 use holdfast_ledger::usage::refund::Refund;
 use holdfast_ledger::webhook::WebhookFormat;
@@ -103,9 +104,13 @@ fn message(event: &Event, plan: Option<&Plan>, wording: &Wording) -> Text {
         EventKind::Breached { limit: None, .. } => {
             titled("Breach").with_words("A request went past the execution hard cap.")
         }
-        EventKind::Frozen { actor, reason, .. } | EventKind::Unfrozen { actor, reason, .. } => {
-            let mut text =
-                titled(if matches!(event.kind, EventKind::Frozen { .. }) { "Frozen" } else { "Unfrozen" });
+        EventKind::Frozen { scope, actor, reason, .. } | EventKind::Unfrozen { scope, actor, reason, .. } => {
+            let mut text = titled(match (&event.kind, scope.kind) {
+                (EventKind::Frozen { .. }, FreezeKind::Close) => "Closed",
+                (EventKind::Frozen { .. }, _) => "Frozen",
+                (_, FreezeKind::Close) => "Reopened",
+                _ => "Unfrozen",
+            });
             text.push_words("By ").push_name(actor.as_str()).push_words(": ").push_name(reason);
             text
         }

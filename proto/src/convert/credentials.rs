@@ -196,6 +196,7 @@ impl From<&CredentialRow> for v1::CredentialEntry {
             labels: encode_labels(&options.labels),
             stopped: String::new(),
             person_frozen: false,
+            freeze: None,
         }
     }
 }

@@ -3,12 +3,12 @@
 use holdfast_ledger::adjust::{Adjust, Adjustment, AdjustmentReceipt};
 use holdfast_ledger::answer::Tier;
 use holdfast_ledger::credential::expiring::ExpiringKey;
-use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress, REFUSING};
+use holdfast_ledger::event::{CredentialChange, Event, EventKind, FORECAST, Progress, REFUSING};
 use holdfast_ledger::ids::{ActorName, TenantId};
 use holdfast_ledger::labels::{AmountVersion, Labels, LineageId};
 use holdfast_ledger::plan::Override;
 use holdfast_ledger::plan::Wording;
-use holdfast_ledger::record::{FreezeScope, Lane};
+use holdfast_ledger::record::{FreezeKind, FreezeScope, Lane};
 use holdfast_ledger::shard::{ShardEvent, ShardStep};
 use holdfast_ledger::unit::{Amounts, Unit};
 use holdfast_ledger::usage::refund::Refund;
@@ -100,6 +100,12 @@ fn describe_event(kind: &EventKind) -> v1::Event {
                 ..new_event_for_scope(scope, labels)
             }
         }
+        EventKind::Frozen { scope, actor, reason, .. } if scope.kind == FreezeKind::Close => {
+            v1::Event { kind: "TENANT_CLOSED".into(), ..describe_close(&scope.tenant, actor, reason) }
+        }
+        EventKind::Unfrozen { scope, actor, reason, .. } if scope.kind == FreezeKind::Close => {
+            v1::Event { kind: "TENANT_REOPENED".into(), ..describe_close(&scope.tenant, actor, reason) }
+        }
         EventKind::Unfrozen { scope, labels, actor, reason } => {
             v1::Event { kind: "UNFROZEN".into(), ..describe_operator_freeze(scope, labels, actor, reason) }
         }
@@ -145,12 +151,14 @@ fn describe_event(kind: &EventKind) -> v1::Event {
             text: format!("{}by {actor}", if tenant.is_platform() { "of the platform, " } else { "" }),
             ..Default::default()
         },
-        EventKind::CredentialSet { id, tenant, removed, actor } => v1::Event {
+        EventKind::CredentialSet { id, tenant, removed, change, expires_at_ms, actor } => v1::Event {
             kind: if *removed { "CREDENTIAL_REMOVED" } else { "CREDENTIAL_SET" }.into(),
             tenant: tenant.as_ref().map(|tenant| tenant.to_string()),
             actor: Some(actor.to_string()),
             credential: Some(id.to_string()),
-            text: format!("{id} by {actor}"),
+            change: change.map(Word::number),
+            expires_at_ms: *expires_at_ms,
+            text: format!("{id} by {actor}{}", describe_credential_change(*change, *expires_at_ms)),
             ..Default::default()
         },
         EventKind::RulesRaised { rules_version, actor } => v1::Event {
@@ -384,6 +392,31 @@ pub fn amounts_in_words(amounts: &Amounts, currency: Option<&str>) -> String {
     if amounts.is_empty() { "nothing".to_owned() } else { amounts.join(", ") }
 }
 
+fn describe_credential_change(change: Option<CredentialChange>, expires_at_ms: Option<u64>) -> String {
+    let what = match change {
+        None => return String::new(),
+        Some(CredentialChange::Created) => "created",
+        Some(CredentialChange::Rotated) => "new secret",
+        Some(CredentialChange::Edited) => "edited",
+        Some(CredentialChange::Expiry) => "new expiry",
+    };
+    match expires_at_ms {
+        Some(at_ms) => format!(": {what}, expires at {}", instant(at_ms)),
+        None => format!(": {what}, never expires"),
+    }
+}
+
+/// An event about the close of a tenant, or about its end.
+fn describe_close(tenant: &TenantId, actor: &ActorName, reason: &str) -> v1::Event {
+    v1::Event {
+        tenant: Some(tenant.to_string()),
+        actor: Some(actor.to_string()),
+        reason: Some(reason.to_owned()),
+        text: format!("by {actor}: {reason}"),
+        ..Default::default()
+    }
+}
+
 /// An event of an operator's freeze or unfreeze.
 fn describe_operator_freeze(
     scope: &FreezeScope,
@@ -391,17 +424,18 @@ fn describe_operator_freeze(
     actor: &ActorName,
     reason: &str,
 ) -> v1::Event {
+    let routes = scope.only_route().map_or_else(|| "all routes".to_owned(), |route| format!("{route:?}"));
     v1::Event {
         actor: Some(actor.to_string()),
         reason: Some(reason.to_owned()),
-        text: format!("{:?}, by {actor}: {reason}", scope.route),
+        text: format!("{routes}, by {actor}: {reason}"),
         ..new_event_for_scope(scope, labels)
     }
 }
 
 /// An event with the scope of a freeze.
 fn new_event_for_scope(scope: &FreezeScope, labels: &Labels) -> v1::Event {
-    let v1::FreezeScope { tenant, user, route, model, region, labels } = encode_scope(scope, labels);
+    let v1::FreezeScope { tenant, user, route, model, region, labels, .. } = encode_scope(scope, labels);
     v1::Event { tenant: Some(tenant), user, route: Some(route), model, region, labels, ..Default::default() }
 }
 

@@ -11,9 +11,10 @@ use crate::field::{FieldError, InField, name, optional_name, required};
 use crate::limits::REASON_BYTES_MAX;
 use crate::table::{Decode, convert, encode};
 use crate::v1;
+use crate::words::word;
 
 convert! {
-    FreezeScope <=> FreezeScope { tenant, user, route, model, region; encode { labels: Vec::new() } }
+    FreezeScope <=> FreezeScope { tenant, user, route, model, region, kind; encode { labels: Vec::new() } }
     Freeze <=> LogFreeze { scope, actor, reason }
     Unfreeze <=> LogUnfreeze { scope, actor, reason }
     ResolveUnknown <=> ResolveUnknownRequest { id, actual, actor, reason by decode_operator_reason }
@@ -72,6 +73,7 @@ macro_rules! freezing {
                         route: name("route", &wire.route)?,
                         model: optional_name("model", wire.model.as_deref())?,
                         region: optional_name("region", wire.region.as_deref())?,
+                        kind: word("kind", wire.kind)?,
                     },
                     actor: name("actor", &wire.actor)?,
                     reason: checked_reason(&wire.reason)?,
@@ -81,7 +83,7 @@ macro_rules! freezing {
 
         impl From<&$command> for v1::$wire {
             fn from($command { scope, actor, reason }: &$command) -> Self {
-                let v1::FreezeScope { tenant, user, route, model, region, labels } = scope.into();
+                let v1::FreezeScope { tenant, user, route, model, region, labels, kind } = scope.into();
                 v1::$wire {
                     tenant,
                     user,
@@ -89,6 +91,7 @@ macro_rules! freezing {
                     model,
                     region,
                     labels,
+                    kind,
                     actor: actor.as_str().to_owned(),
                     reason: reason.clone(),
                 }

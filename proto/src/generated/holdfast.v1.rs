@@ -443,7 +443,7 @@ pub struct FreezeScope {
     /// Absent: the whole tenant.
     #[prost(string, optional, tag = "2")]
     pub user: ::core::option::Option<::prost::alloc::string::String>,
-    /// The plan's route.
+    /// The plan's route, or `*` for all routes.
     #[prost(string, tag = "3")]
     pub route: ::prost::alloc::string::String,
     /// Absent: all models.
@@ -455,6 +455,8 @@ pub struct FreezeScope {
     /// At most one label. Empty: whatever labels a request has.
     #[prost(message, repeated, tag = "6")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(enumeration = "FreezeKind", tag = "7")]
+    pub kind: i32,
 }
 /// Requests that gateways have answered, and what they used.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -967,6 +969,78 @@ impl ShardState {
         }
     }
 }
+/// The act that sets and lifts a freeze. Freezes of different kinds are independent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum FreezeKind {
+    /// An operator, a lead or a breach has frozen the requests.
+    Unspecified = 0,
+    /// The tenant is closed. The scope has only the tenant and the route `*`.
+    Close = 1,
+    /// A person is frozen or removed. The scope has only the tenant, the user and the route `*`.
+    Person = 2,
+}
+impl FreezeKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "FREEZE_KIND_UNSPECIFIED",
+            Self::Close => "FREEZE_KIND_CLOSE",
+            Self::Person => "FREEZE_KIND_PERSON",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FREEZE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "FREEZE_KIND_CLOSE" => Some(Self::Close),
+            "FREEZE_KIND_PERSON" => Some(Self::Person),
+            _ => None,
+        }
+    }
+}
+/// What has happened to a credential.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CredentialChange {
+    Unspecified = 0,
+    Created = 1,
+    /// It has a new secret.
+    Rotated = 2,
+    /// It was set again with the same secret.
+    Edited = 3,
+    /// Only its expiry has changed.
+    Expiry = 4,
+}
+impl CredentialChange {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CREDENTIAL_CHANGE_UNSPECIFIED",
+            Self::Created => "CREDENTIAL_CHANGE_CREATED",
+            Self::Rotated => "CREDENTIAL_CHANGE_ROTATED",
+            Self::Edited => "CREDENTIAL_CHANGE_EDITED",
+            Self::Expiry => "CREDENTIAL_CHANGE_EXPIRY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CREDENTIAL_CHANGE_UNSPECIFIED" => Some(Self::Unspecified),
+            "CREDENTIAL_CHANGE_CREATED" => Some(Self::Created),
+            "CREDENTIAL_CHANGE_ROTATED" => Some(Self::Rotated),
+            "CREDENTIAL_CHANGE_EDITED" => Some(Self::Edited),
+            "CREDENTIAL_CHANGE_EXPIRY" => Some(Self::Expiry),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListStatementsRequest {
     #[prost(string, tag = "1")]
@@ -1132,6 +1206,11 @@ pub struct Event {
     /// CREDENTIAL_SET, CREDENTIAL_REMOVED: the credential's name.
     #[prost(string, optional, tag = "40")]
     pub credential: ::core::option::Option<::prost::alloc::string::String>,
+    /// CREDENTIAL_SET, since rules version 17: what has happened, and when the credential expires from then on.
+    #[prost(enumeration = "CredentialChange", optional, tag = "41")]
+    pub change: ::core::option::Option<i32>,
+    #[prost(uint64, optional, tag = "42")]
+    pub expires_at_ms: ::core::option::Option<u64>,
     /// RULES_RAISED: the new rules version.
     #[prost(uint32, optional, tag = "45")]
     pub rules_version: ::core::option::Option<u32>,
@@ -1322,6 +1401,15 @@ pub struct QuotaLine {
     /// The plan's `unit_name`, for a limit on tokens. Set in the quota of a subject, and in the answers to commands.
     #[prost(string, optional, tag = "35")]
     pub unit_name: ::core::option::Option<::prost::alloc::string::String>,
+    /// The tenant is closed. `frozen` is set too.
+    #[prost(bool, tag = "36")]
+    pub closed: bool,
+    /// The budget is nearly full and has refused a request. It has got no more since.
+    #[prost(bool, tag = "37")]
+    pub refusing: bool,
+    /// The amount of the plan or the override, if boosts, adjustments or a carried amount make `limit` differ from it.
+    #[prost(uint64, optional, tag = "38")]
+    pub amount: ::core::option::Option<u64>,
 }
 /// Generated client implementations.
 pub mod quotas_client {
@@ -4847,6 +4935,9 @@ pub struct CredentialEntry {
     /// The reason is a freeze of the person. Such a key can still cancel work.
     #[prost(bool, tag = "15")]
     pub person_frozen: bool,
+    /// A freeze that stops the key on at least one route. FindCredential leaves it out.
+    #[prost(message, optional, tag = "16")]
+    pub freeze: ::core::option::Option<FreezeScope>,
 }
 /// What only a tenant's key can have.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6735,6 +6826,34 @@ pub mod plans_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PreviewChangeRequest {
+    /// The limit with all values of its scope.
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<LimitSubject>,
+    /// Absent: the balance as it is.
+    #[prost(oneof = "preview_change_request::Change", tags = "2, 3")]
+    pub change: ::core::option::Option<preview_change_request::Change>,
+}
+/// Nested message and enum types in `PreviewChangeRequest`.
+pub mod preview_change_request {
+    /// Absent: the balance as it is.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "2")]
+        Amount(super::LimitAmount),
+        #[prost(message, tag = "3")]
+        Adjustment(super::AdjustmentKind),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PreviewChangeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub quota: ::core::option::Option<QuotaLine>,
+    /// The ledger's time.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+}
 /// The amount of a limit, in place of the one in the plan.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LimitAmount {
@@ -7239,6 +7358,31 @@ pub mod limits_client {
                 .insert(GrpcMethod::new("holdfast.v1.Limits", "Explain"));
             self.inner.unary(req, path, codec).await
         }
+        /// One balance, as it would be after a change. Changes nothing.
+        pub async fn preview_change(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewChangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewChangeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Limits/PreviewChange",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Limits", "PreviewChange"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -7299,6 +7443,16 @@ pub mod limits_server {
             request: tonic::Request<super::ExplainRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ExplainResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// One balance, as it would be after a change. Changes nothing.
+        async fn preview_change(
+            &self,
+            request: tonic::Request<super::PreviewChangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewChangeResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -7603,6 +7757,51 @@ pub mod limits_server {
                     };
                     Box::pin(fut)
                 }
+                "/holdfast.v1.Limits/PreviewChange" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewChangeSvc<T: Limits>(pub Arc<T>);
+                    impl<
+                        T: Limits,
+                    > tonic::server::UnaryService<super::PreviewChangeRequest>
+                    for PreviewChangeSvc<T> {
+                        type Response = super::PreviewChangeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewChangeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Limits>::preview_change(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewChangeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -7703,7 +7902,7 @@ pub struct FreezeRequest {
     /// Absent: the whole tenant.
     #[prost(string, optional, tag = "2")]
     pub user: ::core::option::Option<::prost::alloc::string::String>,
-    /// A route of the active plan.
+    /// A route of the active plan, or `*` for all routes.
     #[prost(string, tag = "3")]
     pub route: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
@@ -7718,6 +7917,8 @@ pub struct FreezeRequest {
     /// At most one label, of the caller or its credential. Needs rules version 10.
     #[prost(message, repeated, tag = "8")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(enumeration = "FreezeKind", tag = "9")]
+    pub kind: i32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FreezeResponse {
@@ -7733,7 +7934,7 @@ pub struct UnfreezeRequest {
     pub tenant: ::prost::alloc::string::String,
     #[prost(string, optional, tag = "2")]
     pub user: ::core::option::Option<::prost::alloc::string::String>,
-    /// The plan's route that is frozen.
+    /// The route of the freeze.
     #[prost(string, tag = "3")]
     pub route: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
@@ -7748,6 +7949,8 @@ pub struct UnfreezeRequest {
     /// At most one label, of the caller or its credential. Needs rules version 10.
     #[prost(message, repeated, tag = "8")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(enumeration = "FreezeKind", tag = "9")]
+    pub kind: i32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnfreezeResponse {
@@ -8997,6 +9200,12 @@ pub struct MemberStatus {
     /// The new leaders that it has seen in the last 10 minutes, oldest first, at most 32.
     #[prost(message, repeated, tag = "43")]
     pub elections: ::prost::alloc::vec::Vec<Election>,
+    /// The time since its process has started.
+    #[prost(uint64, optional, tag = "44")]
+    pub running_ms: ::core::option::Option<u64>,
+    /// The time since its election. Absent: it does not lead.
+    #[prost(uint64, optional, tag = "45")]
+    pub leading_ms: ::core::option::Option<u64>,
 }
 /// The link from one member to another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12815,6 +13024,10 @@ pub struct UsageLeg {
     pub to_shard: u64,
     #[prost(uint64, tag = "9")]
     pub from_shard: u64,
+    /// For a correction that lowers the usage: the part that has not come back, since an operator had removed that usage already. It is
+    /// not in `returned` or `from_shard`. Absent before rules version 17.
+    #[prost(uint64, optional, tag = "10")]
+    pub withheld: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordStatusRequest {
@@ -12993,6 +13206,9 @@ pub struct UsageCoverage {
     /// How many rows of the time range are in gaps that an admin has accepted. They may be of any tenant.
     #[prost(uint64, tag = "4")]
     pub rows_in_gaps: u64,
+    /// Only in reports: when this cluster has written its first row. After a restore, the last rows before that time may be lost.
+    #[prost(uint64, tag = "5")]
+    pub cluster_began_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchUsageRequest {
@@ -14327,6 +14543,8 @@ pub struct FoundTenant {
     /// Its fullest total of money; without one, its fullest total. Totals that are keyed by more than the tenant do not count.
     #[prost(message, optional, tag = "4")]
     pub main: ::core::option::Option<QuotaLine>,
+    #[prost(bool, tag = "5")]
+    pub closed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SearchKeysRequest {
@@ -20053,6 +20271,11 @@ pub struct EventCredentialSet {
     pub removed: bool,
     #[prost(string, tag = "4")]
     pub actor: ::prost::alloc::string::String,
+    /// Since rules version 17.
+    #[prost(enumeration = "CredentialChange", optional, tag = "5")]
+    pub change: ::core::option::Option<i32>,
+    #[prost(uint64, optional, tag = "6")]
+    pub expires_at_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EventPlanPublished {
@@ -20507,6 +20730,8 @@ pub mod methods {
         Method::new("/holdfast.v1.Limits/ListTenantLabels");
     pub const LIMITS_EXPLAIN: Method<super::ExplainRequest, super::ExplainResponse> =
         Method::new("/holdfast.v1.Limits/Explain");
+    pub const LIMITS_PREVIEW_CHANGE: Method<super::PreviewChangeRequest, super::PreviewChangeResponse> =
+        Method::new("/holdfast.v1.Limits/PreviewChange");
     pub const OPERATIONS_AUDIT: Method<super::AuditRequest, super::AuditResponse> =
         Method::new("/holdfast.v1.Operations/Audit");
     pub const OPERATIONS_FREEZE: Method<super::FreezeRequest, super::FreezeResponse> =
@@ -20717,6 +20942,8 @@ crate::unary::messages! {
     PersonReport
     PlanStatusRequest
     PlanStatusResponse
+    PreviewChangeRequest
+    PreviewChangeResponse
     PromoteMemberRequest
     PublishRequest
     PublishResponse

@@ -25,6 +25,16 @@ documents! {
         reservation?: Option<String> = event.reservation.clone(),
         adjustment?: Option<String> = event.adjustment.clone(),
         credential?: Option<String> = event.credential.clone(),
+        /// What has happened to the credential: `created`, `rotated`, `edited` or `expiry`
+        change?: Option<&'static str> = match event.change() {
+            v1::CredentialChange::Unspecified => None,
+            v1::CredentialChange::Created => Some("created"),
+            v1::CredentialChange::Rotated => Some("rotated"),
+            v1::CredentialChange::Edited => Some("edited"),
+            v1::CredentialChange::Expiry => Some("expiry"),
+        },
+        /// When the credential expires after that change. Absent: never
+        expires_at?: Option<Instant> = event.expires_at_ms.map(Instant),
         actor?: Option<String> = event.actor.clone(),
         reason?: Option<String> = event.reason.clone(),
         amount?: Option<String> = event.amount.clone(),

@@ -166,8 +166,8 @@ impl Hidden {
 
 documents! {
     /// A tenant that was closed
-    pub struct ClosedTenant::of(has_frozen: bool, keys: Vec<String>) {
-        changed: bool = has_frozen || !keys.is_empty(),
+    pub struct ClosedTenant::of(was_open: bool, keys: Vec<String>) {
+        changed: bool = was_open || !keys.is_empty(),
         /// The ids of the keys that this call has removed
         keys_removed: Vec<String> = keys,
     }

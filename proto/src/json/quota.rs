@@ -5,7 +5,7 @@ use holdfast_ledger::plan::Level;
 use holdfast_ledger::unit::Unit;
 
 use super::{ID_PATTERN, Instant, Labels, LaneName, LevelName, NAME_PATTERN, TierName, UnitName, instant};
-use crate::figures::refilling;
+use crate::figures::{Blockage, refilling};
 use crate::words::Word;
 use crate::{documents, v1};
 
@@ -44,6 +44,8 @@ documents! {
         refilling?: Option<u64> = refilling(row),
         held: u64 = row.held,
         limit: Option<u64> = row.limit,
+        /// The amount of the plan or the override, if boosts, adjustments or a carried amount make `limit` differ from it
+        amount?: Option<u64> = row.amount,
         remaining: Option<u64> = row.remaining,
         debt: u64 = row.debt,
         /// Usage of a breach that waits for an operator. It takes nothing from the limit
@@ -51,6 +53,9 @@ documents! {
         ratio: f64 = row.ratio_ppm as f64 / 1e6,
         suspended: bool = row.suspended,
         frozen: bool = row.frozen,
+        /// Why requests that this limit counts are refused. Absent: they are not, or only until a rate has refilled
+        #[schemars(extend("enum" = ["closed", "frozen", "debt", "spent", "held"]))]
+        refuses?: Option<&'static str> = Blockage::find(row).map(Blockage::as_str),
         lane: LaneName = LaneName(row.shadow),
         reset_at: Option<Instant> = row.reset_at_ms.map(Instant),
         epoch: String = row.epoch_start_ms.map_or_else(|| "continuous".to_owned(), instant),
@@ -70,13 +75,26 @@ documents! {
         until: Instant = Instant(boost.until_ms),
     }
 
+    /// A freeze that stops a key
+    pub struct KeyFreeze::of(scope: &v1::FreezeScope) {
+        /// As in a freeze
+        #[schemars(extend("enum" = ["close", "person"]))]
+        kind?: Option<&'static str> = name_kind(scope.kind()),
+        /// `*`: all routes
+        route: String = scope.route.clone(),
+    }
+
     /// A freeze in force
     pub struct Freeze::of(freeze: &v1::FreezeInForce)
         let scope = freeze.scope.clone().unwrap_or_default();
     {
         at: Instant = Instant(freeze.at_ms),
+        /// `close`: the tenant is closed. `person`: a person is frozen or removed. Absent for all other freezes
+        #[schemars(extend("enum" = ["close", "person"]))]
+        kind?: Option<&'static str> = name_kind(scope.kind()),
         tenant: String = scope.tenant,
         user?: Option<String> = scope.user,
+        /// `*`: all routes
         route: String = scope.route,
         model?: Option<String> = scope.model,
         region?: Option<String> = scope.region,
@@ -89,5 +107,13 @@ documents! {
         reservation?: Option<String> = freeze.reservation.clone(),
         unit?: Option<UnitName> = (freeze.used > 0).then_some(UnitName(freeze.unit)),
         used?: Option<u64> = (freeze.used > 0).then_some(freeze.used),
+    }
+}
+
+fn name_kind(kind: v1::FreezeKind) -> Option<&'static str> {
+    match kind {
+        v1::FreezeKind::Unspecified => None,
+        v1::FreezeKind::Close => Some("close"),
+        v1::FreezeKind::Person => Some("person"),
     }
 }

@@ -52,7 +52,7 @@ variants! {
         TenantSet "tenant_set" <=> EventTenantSet { generation, tenant, actor }
         TenantLabelsSet "tenant_labels_set" <=> EventTenantLabelsSet { generation, tenant, labels, actor }
         WebhookSet "webhook_set" <=> EventWebhookSet { tenant by owner, removed, actor }
-        CredentialSet "credential_set" <=> EventCredentialSet { id, tenant, removed, actor }
+        CredentialSet "credential_set" <=> EventCredentialSet { id, tenant, removed, change, expires_at_ms, actor }
         RulesRaised "rules_raised" <=> EventRulesRaised { rules_version, actor }
         GatewayRegistered "gateway_registered" <=> EventGatewayRegistered { name as gateway, boot_epoch }
         ShardKeySet "shard_key_set" <=> EventShardKeySet { id, removed, actor }

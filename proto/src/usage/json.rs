@@ -232,5 +232,8 @@ fn leg_to_json(leg: &v1::UsageLeg) -> Json {
         - i128::from(leg.from_shard);
     object.insert("change".into(), number(change));
     put_u64(&mut object, "balance", leg.balance);
+    if leg.withheld() > 0 {
+        put_u64(&mut object, "withheld", leg.withheld());
+    }
     object.into()
 }

@@ -2,6 +2,7 @@
 //! docs/reference/usage-record.md explains them.
 
 mod arithmetic;
+mod balances;
 mod columns;
 mod coverage;
 mod details;
@@ -15,6 +16,7 @@ mod runs;
 mod sums;
 
 pub use arithmetic::*;
+pub use balances::BalanceCheck;
 pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, adjusted, kind_name, kind_of_row};
 pub use coverage::Coverage;
 pub use details::{CLASSES, GUESSED_PRICE, billed, check_details, cost_of, details, priced, read_details};
@@ -23,7 +25,7 @@ pub use filter::{Selector, is, parse_filter};
 pub use holdfast_ledger::Details;
 pub use json::{UsageRow, put_row_json, row_json};
 pub use lines::{LineSums, SumLine, line_sum, lines_csv};
-pub use reversal::{REVERSAL, is_reversal, reversal_of};
+pub use reversal::{REVERSAL, Refundable, find_refundable, is_reversal, reversal_of};
 pub use row::{RowContext, history_event, put_row, put_tier, read_row, read_statement};
 pub use runs::{FULL_CEILING, NO_PRICE, OUTAGE};
 pub use sums::{RowSummary, SUMS, Sums};

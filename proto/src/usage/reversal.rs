@@ -41,51 +41,96 @@ pub fn reversal_of(
     window_ms: u64,
     open_ends: OpenEnds,
 ) -> Result<Option<Reverse>, FieldError> {
-    let is_request_usage =
-        |row: &&UsageRow| BOOKINGS.contains(&row.kind()) && row.kind() != UsageKind::Adjustment;
-    // If the oldest row is a correction or a confirmation, retention has removed the original booking.
-    let is_original =
-        |row: &&UsageRow| !matches!(row.kind(), UsageKind::Correction | UsageKind::Confirmation);
-    let Some(first) = rows.iter().find(is_request_usage).filter(is_original) else { return Ok(None) };
-    // The ledger has not checked the id of a request that a gateway served during an outage. So another tenant's rows
-    // may have the same id.
-    let booking_rows = rows.iter().filter(is_request_usage).filter(|row| row.tenant == first.tenant);
-    let (reversals, booking_rows): (Vec<_>, Vec<_>) = booking_rows.partition(|row| is_reversal(row));
-    let (details_of_part, details_of_rest) = build_reversal_details(&booking_rows);
+    let Some(BookingRows { first, bookings, reversals }) = BookingRows::sort(rows) else { return Ok(None) };
+    let (details_of_part, details_of_rest) = build_reversal_details(&bookings);
     let booking = Recorded {
         details_of_part,
         details_of_rest,
         until_ms: first.at_ms.saturating_add(window_ms),
         is_reversed: !reversals.is_empty(),
         open_ends,
-        ..decode_booking(&sum_booking_rows(first, &booking_rows)?)?
+        ..decode_booking(&sum_booking_rows(first, &bookings)?)?
     };
     decode_request(request, booking).map(Some)
 }
 
+/// What a refund of all the rest of a booking would take back.
+pub struct Refundable {
+    /// The booking, with the cost and the legs that are left.
+    pub rest: Recorded,
+    /// When it was booked, ms.
+    pub booked_at_ms: u64,
+    /// What earlier refunds have taken back.
+    pub refunded: Amounts,
+}
+
+/// `rows` and `None` are as for [`reversal_of`].
+pub fn find_refundable(rows: &[UsageRow]) -> Result<Option<Refundable>, FieldError> {
+    let Some(BookingRows { first, bookings, reversals }) = BookingRows::sort(rows) else { return Ok(None) };
+    let mut rest = decode_booking(&sum_booking_rows(first, &bookings)?)?;
+    let mut refunded = Amounts::NONE;
+    for reversal in &reversals {
+        for (unit, amount) in amounts_or_none(reversal.returned.as_ref())?.iter() {
+            refunded.set(unit, Some(refunded.get(unit).unwrap_or(0).saturating_add(amount)));
+            rest.cost.set(
+                unit,
+                rest.cost.get(unit).map(|cost| cost.saturating_sub(amount)).filter(|left| *left > 0),
+            );
+        }
+    }
+    if !reversals.is_empty() {
+        for leg in &mut rest.legs {
+            leg.amount = leg.amount.min(rest.cost.get(leg.unit).unwrap_or(0));
+        }
+        rest.legs.retain(|leg| leg.amount > 0);
+    }
+    Ok(Some(Refundable { rest, booked_at_ms: first.at_ms, refunded }))
+}
+
+/// The rows that book the usage of one request.
+struct BookingRows<'a> {
+    first: &'a UsageRow,
+    /// All but the reversals, with the first row.
+    bookings: Vec<&'a UsageRow>,
+    reversals: Vec<&'a UsageRow>,
+}
+
+impl<'a> BookingRows<'a> {
+    fn sort(rows: &'a [UsageRow]) -> Option<Self> {
+        let is_request_usage =
+            |row: &&UsageRow| BOOKINGS.contains(&row.kind()) && row.kind() != UsageKind::Adjustment;
+        // If the oldest row is a correction or a confirmation, retention has removed the original booking.
+        let is_original =
+            |row: &&UsageRow| !matches!(row.kind(), UsageKind::Correction | UsageKind::Confirmation);
+        let first = rows.iter().find(is_request_usage).filter(is_original)?;
+        // The ledger has not checked the id of a request that a gateway served during an outage. So another tenant's rows
+        // may have the same id.
+        let own_rows = rows.iter().filter(is_request_usage).filter(|row| row.tenant == first.tenant);
+        let (reversals, bookings) = own_rows.partition(|row| is_reversal(row));
+        Some(BookingRows { first, bookings, reversals })
+    }
+}
+
 /// The first row, with the amounts and the legs of all rows.
 fn sum_booking_rows(first: &UsageRow, rows: &[&UsageRow]) -> Result<v1::LogBooking, FieldError> {
-    // One confirmation may cover the disputed usage of several bookings. So cap each sum at the usage in this request's
-    // receipt.
-    let is_confirmed = rows.iter().any(|row| row.kind() == UsageKind::Confirmation);
-    let receipt = if is_confirmed { rows.iter().rev().find_map(|row| row.receipt.clone()) } else { None };
-    let receipt_usage =
-        receipt.map(Receipt::try_from).transpose()?.and_then(|receipt| receipt.used()).unwrap_or_default();
-    let cap_at_receipt = |unit, sum: i128| {
-        u64::try_from(sum.max(0)).unwrap_or(u64::MAX).min(receipt_usage.get(unit).unwrap_or(u64::MAX))
-    };
+    let receipt = rows.iter().rev().find_map(|row| row.receipt.clone()).map(Receipt::try_from).transpose()?;
+    let receipt_usage = receipt.and_then(|receipt| receipt.used()).unwrap_or_default();
+    let usage = |unit| receipt_usage.get(unit).unwrap_or(u64::MAX);
+    let clamp = |sum: i128, most: u64| sum.clamp(0, most.into()) as u64;
 
+    // One confirmation may cover the disputed usage of several bookings.
+    let is_confirmed = rows.iter().any(|row| row.kind() == UsageKind::Confirmation);
     let mut cost = Amounts::NONE;
     for unit in Unit::ALL {
         let sum: i128 =
             rows.iter().map(|row| amount(row, v1::Unit::try_from(unit.number()).unwrap_or_default())).sum();
-        cost.set(unit, Some(cap_at_receipt(unit, sum)).filter(|sum| *sum > 0));
+        let most = if is_confirmed { usage(unit) } else { u64::MAX };
+        cost.set(unit, Some(clamp(sum, most)).filter(|sum| *sum > 0));
     }
-    // The legs of a shard include its requests that have rows of their own.
+    // No limit gets back more than the request has used. The sum of its legs is more if a correction was withheld, or after such a
+    // confirmation. The legs of a shard include its requests that have rows of their own.
     let is_shard = first.kind() == UsageKind::Shard;
-    let cap_leg = |unit, sum| {
-        cap_at_receipt(unit, sum).min(if is_shard { cost.get(unit).unwrap_or(0) } else { u64::MAX })
-    };
+    let cap_leg = |unit, sum| clamp(sum, if is_shard { cost.get(unit).unwrap_or(0) } else { usage(unit) });
     let legs = merge_legs(rows, cap_leg)?;
 
     let UsageRow {
@@ -137,7 +182,7 @@ fn merge_legs(rows: &[&UsageRow], cap: impl Fn(Unit, i128) -> u64) -> Result<Vec
                 .sum(),
         );
         if used > 0 && legs.iter().all(|merged| merged.subject != leg.subject) {
-            legs.push(v1::UsageLeg { used, to_shard: 0, from_shard: 0, ..leg.clone() });
+            legs.push(v1::UsageLeg { used, to_shard: 0, from_shard: 0, withheld: None, ..leg.clone() });
         }
     }
     Ok(legs)

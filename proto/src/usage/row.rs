@@ -342,7 +342,8 @@ fn put_subject(out: &mut Vec<u8>, lineage: &LineageId) {
 }
 
 fn put_leg(out: &mut Vec<u8>, leg: &RowLeg) {
-    let RowLeg { lineage, unit, epoch_start_ms, generation, change, balance, to_shard, from_shard } = leg;
+    let RowLeg { lineage, unit, epoch_start_ms, generation, change, balance, to_shard, from_shard, withheld } =
+        leg;
     put_message(out, 1, |out| put_subject(out, lineage));
     put_number(out, 2, unit.number() as u64);
     put_number(out, 3, *epoch_start_ms);
@@ -352,6 +353,9 @@ fn put_leg(out: &mut Vec<u8>, leg: &RowLeg) {
     put_number(out, 7, *balance);
     put_number(out, 8, *to_shard);
     put_number(out, 9, *from_shard);
+    if let Some(withheld) = withheld {
+        prost::encoding::uint64::encode(10, withheld, out);
+    }
 }
 
 /// An event as the record and the `History` service have it.

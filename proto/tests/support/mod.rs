@@ -19,6 +19,7 @@ use holdfast_ledger::command::{
     Start, Unfreeze,
 };
 use holdfast_ledger::credential::{Credential, CredentialRow, Holder, SecretHash};
+use holdfast_ledger::event::CredentialChange;
 use holdfast_ledger::event::{Event, EventKind, Progress, Statement};
 use holdfast_ledger::ids::{IdError, TenantId};
 use holdfast_ledger::loss::{LimitLoss, LossyChange};
@@ -27,6 +28,7 @@ use holdfast_ledger::plan::{
     Calendar, Ladder, Level, Notify, Override, Overrides, Period, Plan, Rule, TenantRecord,
 };
 use holdfast_ledger::query::{PublishedPlan, QuotaLine, RolledBack, TenantVersion};
+use holdfast_ledger::record::FreezeKind;
 use holdfast_ledger::record::{
     Account, CalendarRow, ClosedAccount, Columns, Freeze as FreezeRow, FreezeCause, FreezeScope, Header,
     Lane, Leg, LimitKind, Lineage, LineageKey, Record, ReservationEnd, ReservationRow, Subject, Tombstone,
@@ -233,6 +235,7 @@ impl Random {
             route: self.name(),
             model: self.maybe(Random::name),
             region: self.maybe(Random::name),
+            kind: self.one_of(&[FreezeKind::Ordinary, FreezeKind::Close, FreezeKind::Person]),
         }
     }
 
@@ -740,6 +743,8 @@ impl Random {
                 id: self.name(),
                 tenant: self.maybe(Random::name),
                 removed: self.flip(),
+                change: self.one_of(&[None, Some(CredentialChange::Created), Some(CredentialChange::Expiry)]),
+                expires_at_ms: self.maybe(Random::number),
                 actor: self.name(),
             },
             12 => EventKind::BoostEnded { lineage, boost: self.adjustment_id() },
@@ -821,6 +826,9 @@ impl Random {
             debt: self.number(),
             suspended: self.flip(),
             frozen: self.flip(),
+            closed: self.flip(),
+            refusing: self.flip(),
+            amount: self.maybe(Random::number),
             reset_at_ms: self.maybe(Random::number),
             generation: self.number(),
             epoch_start_ms: self.maybe(Random::number),

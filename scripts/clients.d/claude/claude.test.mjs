@@ -89,6 +89,8 @@ test("the guide's status line shows the fullest budget, and nothing after an err
   assert.equal(show(secret), `person-month: 8 of 100 USD left, ${reset}`);
   holdfast("adjust", "team-month", "--tenant", "status", "--charge", "2970.50 USD", "--reason", "a test");
   assert.equal(show(secret), `team-month: 29.5 of 3000 USD left, ${reset}`);
+  holdfast("route", "freeze", "*", "--tenant", "status", "--reason", "a test");
+  assert.match(show(secret), /^refused: .*fr(ozen|eeze)/);
   assert.equal(show("hf_wrong"), "");
   assert.equal(show(secret, "http://127.0.0.1:1"), "");
 });

@@ -2,7 +2,9 @@
 
 use holdfast_client::v1::stop_person_request::Act;
 use holdfast_client::{Client, v1};
+use holdfast_ledger::command::Unfreeze;
 use holdfast_ledger::ids::{TenantId, UserId};
+use holdfast_ledger::record::FreezeScope;
 use holdfast_proto::json;
 use serde_json::Map;
 
@@ -34,7 +36,13 @@ pub enum Command {
     /// Refuse all requests of a person, in every team and with every key and token
     Freeze(Stop),
     /// Lift the freeze of a person, and the freezes that `person freeze` and `person remove` have made in tenants
-    Unfreeze(Stop),
+    Unfreeze {
+        #[command(flatten)]
+        stop: Stop,
+        /// Only let the name work again in this tenant, where it belongs to somebody else
+        #[arg(long)]
+        tenant: Option<TenantId>,
+    },
     /// End the sessions, keys and present tokens of a person, and freeze the name in the tenants that know it
     Remove(Stop),
 }
@@ -62,7 +70,10 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             return show(settings, &report, || text(&report));
         }
         Command::Freeze(stop) => (Act::Freeze, "person freeze", stop),
-        Command::Unfreeze(stop) => (Act::Unfreeze, "person unfreeze", stop),
+        Command::Unfreeze { stop, tenant: Some(tenant) } => {
+            return unfreeze_name(settings, &client, stop, tenant).await;
+        }
+        Command::Unfreeze { stop, tenant: None } => (Act::Unfreeze, "person unfreeze", stop),
         Command::Remove(stop) => (Act::Remove, "person remove", stop),
     };
     let request = v1::StopPersonRequest {
@@ -86,6 +97,27 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             _ => "The freeze is lifted. Freezes that `holdfast route freeze` or a lead has made stay.",
         };
         format!("{}\n{end}\n", text(&report))
+    })
+}
+
+async fn unfreeze_name(settings: &Settings, client: &Client, stop: Stop, tenant: TenantId) -> Outcome {
+    let failure = |error| calls::failure("person unfreeze", error);
+    let scope = FreezeScope::of_person(tenant.clone(), stop.user.clone());
+    let answer = client
+        .unfreeze(&Unfreeze { scope, actor: named_actor()?, reason: stop.reason })
+        .await
+        .map_err(failure)?;
+    let person = client.person(stop.user.as_str()).await.map_err(failure)?.person.unwrap_or_default();
+    let warning = person
+        .frozen
+        .map(|_| "the person is still frozen, so keys and tokens with this name do not work".to_owned());
+    warnings::show(settings, json::Changed::of(answer.changed, answer.revision), warning.as_slice(), || {
+        let [user, tenant] = [stop.user.as_str(), tenant.as_str()].map(name);
+        if answer.changed {
+            format!("The name {user} is no longer stopped in {tenant}.\n")
+        } else {
+            format!("nothing changed: the name {user} is not stopped in {tenant}\n")
+        }
     })
 }
 

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use holdfast_proto::json::{self, Audited, audit_problems};
 use holdfast_proto::v1;
 
 use crate::calls;
 use crate::commands::money;
 use crate::failure::{Failure, Outcome};
-use crate::output::{Rows, group_digits};
+use crate::output::{Rows, group_digits, progress};
 use crate::settings::Settings;
 use crate::show::{Money, instant};
 
@@ -21,9 +22,15 @@ pub struct Args {}
 pub async fn run(settings: &Settings, _: Args) -> Outcome {
     let client = calls::client(settings)?;
     let list = client.members().await.map_err(|error| calls::failure("members", error))?;
-    // An audit reads the whole ledger, so each member gets the whole deadline.
-    let client = client.with_patience(settings.deadline);
-    let audited = client.audit_members(list.members, |what, error| calls::failure(what, error).problem).await;
+    let bar = progress("members audited");
+    let audits = list.members.into_iter().map(async |member| {
+        let audited =
+            client.audit_members(vec![member], |what, error| calls::failure(what, error).problem).await;
+        bar.inc(1);
+        audited
+    });
+    let audited: Vec<Audited> = join_all(audits).await.into_iter().flatten().collect();
+    bar.finish_and_clear();
     let problems = audit_problems(&audited);
     let document = json::Audit::of(&audited);
     let disputed =

@@ -58,6 +58,8 @@ fn member_document(reply: &MemberReply, last: Option<u64>) -> Map<String, Value>
             term, last_index, committed_index, applied_index, snapshot_index,
             revision, generation, clock_ms, clock_off_ms, lacks_until?,
             role: role(present.status.role),
+            running_ms: present.status.running_ms,
+            leading_ms?: present.status.leading_ms,
             version: present.status.version,
             digest: hex::encode(&present.status.digest),
             access: if present.status.access_closed { "closed" } else { "open" },
@@ -89,8 +91,20 @@ fn election_document(election: &v1::Election) -> Value {
 }
 
 fn text(call: &RollCall, highest_index: Option<u64>, notes: &[String]) -> String {
-    let titles =
-        ["id", "client", "role", "term", "last", "applied", "lag", "revision", "generation", "clock"];
+    let titles = [
+        "id",
+        "client",
+        "role",
+        "term",
+        "last",
+        "applied",
+        "lag",
+        "revision",
+        "generation",
+        "clock",
+        "runs for",
+        "leads for",
+    ];
     let mut rows = Rows::new(titles);
     for reply in &call.members {
         let id = reply.member.id.to_string();
@@ -107,6 +121,8 @@ fn text(call: &RollCall, highest_index: Option<u64>, notes: &[String]) -> String
                 group_digits(present.status.revision),
                 present.status.generation.to_string(),
                 present.status.clock_off_ms.map(format_clock_offset).unwrap_or_default(),
+                present.status.running_ms.map(format_rough_duration).unwrap_or_default(),
+                present.status.leading_ms.map(format_rough_duration).unwrap_or_default(),
             ]),
             Err(_) => rows.add([id, client, if reply.refuses() { "refuses" } else { "no answer" }.into()]),
         }

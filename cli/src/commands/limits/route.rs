@@ -27,7 +27,7 @@ pub enum Command {
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("labels", |arg| arg.help("Only requests with this label of the caller or its key, for example key=ci or run=r1. Such a freeze is lifted only with this flag")))]
 pub struct Subject {
-    /// The plan's route
+    /// The plan's route, or '*' for all routes, also those of later plans
     route: RouteName,
     /// The tenant
     #[arg(long)]
@@ -53,7 +53,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let is_freeze = matches!(command, Command::Freeze(_));
     let (Command::Freeze(subject) | Command::Unfreeze(subject)) = command;
     let Subject { route, tenant, user, model, region, labels, reason } = subject;
-    let scope = FreezeScope { tenant, user, route, model, region };
+    let scope = FreezeScope { model, region, ..FreezeScope::of_route(tenant, user, route) };
     let labels = labels.read()?;
     let client = calls::client(settings)?.with_labels(labels.clone());
     let actor = named_actor()?;
@@ -63,7 +63,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         (
             "route unfreeze",
             "no longer frozen",
-            "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their labels",
+            "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their routes and labels",
         )
     };
     let needs_plan = scope.model.is_some() || scope.region.is_some();
@@ -112,11 +112,11 @@ async fn explain_error(client: &Client, what: &str, scope: &FreezeScope, error: 
 
 /// For example `research/ada on chat.generate`, so that a wrong name is noticed.
 fn subject_text(scope: &FreezeScope, labels: &Labels) -> String {
-    let FreezeScope { tenant, user, route, model, region } = scope;
+    let FreezeScope { tenant, user, model, region, .. } = scope;
     let mut text = format!("{tenant:?}");
     text.extend(user.iter().map(|user| format!("/{user:?}")));
     text.extend((!labels.is_empty()).then(|| format!(" {labels}")));
-    text.push_str(&format!(" on {route:?}"));
+    text += &scope.only_route().map_or_else(|| " on all routes".to_owned(), |route| format!(" on {route:?}"));
     text.extend(model.iter().map(|model| format!(" {model:?}")));
     text.extend(region.iter().map(|region| format!(" {region:?}")));
     text
@@ -135,6 +135,7 @@ mod tests {
             route: "chat.generate".parse().unwrap(),
             model: Some("large".parse().unwrap()),
             region: None,
+            kind: Default::default(),
         };
         assert_eq!(subject_text(&scope, &Labels::NONE), "acme/\"Zoë M\" on chat.generate large");
     }

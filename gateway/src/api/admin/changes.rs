@@ -10,11 +10,13 @@ use holdfast_proto::documents;
 use holdfast_proto::json::{self, Changed, Instant, LimitAmount, SubjectNames};
 use holdfast_proto::ledger::command::{Freeze, Unfreeze};
 use holdfast_proto::ledger::labels::{LineageId, SetAmount};
-use holdfast_proto::ledger::plan::Override;
+use holdfast_proto::ledger::plan::{Override, Plan};
+use holdfast_proto::ledger::query::BalanceChange;
 use holdfast_proto::ledger::{Adjust, Adjustment};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::balances::Balance;
 use super::call::{Call, page};
 use super::fields::{self, LabelValues, Name, Quantity, Subject, instant_ms, name};
 use super::problem::{Answer, Problem};
@@ -59,17 +61,36 @@ pub(super) struct NewAmount {
     burst: Option<Quantity>,
 }
 
-pub(super) async fn set_amount(
-    call: &Call,
-    NewAmount { subject, amount, burst }: NewAmount,
-) -> Answer<Changed> {
-    let subject = subject.read()?;
+impl NewAmount {
+    fn read(self, plan: &Plan) -> Result<(LineageId, Override), Problem> {
+        let subject = self.subject.read()?;
+        let amount = fields::rule(&subject.limit, &self.amount, self.burst.as_ref(), plan)?;
+        Ok((subject, amount))
+    }
+}
+
+pub(super) async fn set_amount(call: &Call, body: NewAmount) -> Answer<Changed> {
     let plan = call.require_plan().await?;
-    let amount = fields::rule(&subject.limit, &amount, burst.as_ref(), &plan)?;
+    let (subject, amount) = body.read(&plan)?;
     let mut changed = change_amount(call, subject.clone(), Some(amount)).await?;
+    // A subject may stand for many balances. Then there is no answer.
+    let after = call.client.preview_change(&subject, None).await.ok().and_then(|answer| answer.quota);
     let too_high = crate::review::above_a_wider_budget(&call.client, &plan, &subject, amount).await;
-    changed.warning = effects::warn_of_amount(&plan, &subject).or(too_high);
+    changed.warning = effects::warn_of_amount(&plan, &subject)
+        .or_else(|| effects::warn_of_period(&plan, &after?))
+        .or(too_high);
     Ok(changed)
+}
+
+pub(super) async fn preview_amount(call: &Call, body: NewAmount) -> Answer<Balance> {
+    let (subject, amount) = body.read(&*call.require_plan().await?)?;
+    preview(call, &subject, BalanceChange::Amount(amount)).await
+}
+
+async fn preview(call: &Call, subject: &LineageId, change: BalanceChange) -> Answer<Balance> {
+    let answer = call.client.preview_change(subject, Some(change)).await?;
+    let tenant = subject.tenant.as_ref().map(|tenant| tenant.as_str());
+    Ok(Balance::of(tenant, &answer.quota.unwrap_or_default(), answer.at_ms))
 }
 
 pub(super) async fn remove_amount(call: &Call) -> Answer<Changed> {
@@ -109,35 +130,49 @@ pub(super) struct NewAdjustment {
     end_boost: Option<Name>,
 }
 
-pub(super) async fn adjust(call: &Call, body: NewAdjustment) -> Answer<json::Adjustment> {
-    let subject = body.subject.read()?;
-    let plan = call.require_plan().await?;
-    let unit = fields::unit_of(&subject.limit, &plan)?;
-    let amount = |field, value: &Option<Quantity>| {
-        value.as_ref().map(|value| fields::amount(field, value, unit, &plan)).transpose()
-    };
+impl NewAdjustment {
+    fn read(&self, plan: &Plan) -> Result<(LineageId, Adjustment), Problem> {
+        let subject = self.subject.read()?;
+        let unit = fields::unit_of(&subject.limit, plan)?;
+        let amount = |field, value: &Option<Quantity>| {
+            value.as_ref().map(|value| fields::amount(field, value, unit, plan)).transpose()
+        };
 
-    // Read every kind of adjustment. The body must have exactly one of them.
-    let boost = match (amount("boost", &body.boost)?, instant_ms("until", body.until.as_deref())?) {
-        (Some(amount), Some(until_ms)) => Some(Adjustment::Boost { amount, until_ms }),
-        (None, None) => None,
-        _ => return Err("boost and until go only together".into()),
-    };
-    let kinds = [
-        amount("grant", &body.grant)?.map(Adjustment::Grant),
-        amount("take", &body.take)?.map(Adjustment::Take),
-        amount("charge", &body.charge)?.map(Adjustment::Charge),
-        amount("correct", &body.correct)?.map(Adjustment::Correct),
-        amount("set_used", &body.set_used)?.map(Adjustment::SetUsed),
-        boost,
-        body.end_boost
-            .map(|id| name("end_boost", &id))
-            .transpose()?
-            .map(|boost| Adjustment::EndBoost { boost }),
-    ];
-    let [what] = kinds.into_iter().flatten().collect::<Vec<_>>()[..] else {
-        return Err("send exactly one of grant, take, charge, correct, set_used, boost and end_boost".into());
-    };
+        // Read every kind of adjustment. The body must have exactly one of them.
+        let boost = match (amount("boost", &self.boost)?, instant_ms("until", self.until.as_deref())?) {
+            (Some(amount), Some(until_ms)) => Some(Adjustment::Boost { amount, until_ms }),
+            (None, None) => None,
+            _ => return Err("boost and until go only together".into()),
+        };
+        let kinds = [
+            amount("grant", &self.grant)?.map(Adjustment::Grant),
+            amount("take", &self.take)?.map(Adjustment::Take),
+            amount("charge", &self.charge)?.map(Adjustment::Charge),
+            amount("correct", &self.correct)?.map(Adjustment::Correct),
+            amount("set_used", &self.set_used)?.map(Adjustment::SetUsed),
+            boost,
+            self.end_boost
+                .as_ref()
+                .map(|id| name("end_boost", id))
+                .transpose()?
+                .map(|boost| Adjustment::EndBoost { boost }),
+        ];
+        let [what] = kinds.into_iter().flatten().collect::<Vec<_>>()[..] else {
+            return Err(
+                "send exactly one of grant, take, charge, correct, set_used, boost and end_boost".into()
+            );
+        };
+        Ok((subject, what))
+    }
+}
+
+pub(super) async fn preview_adjustment(call: &Call, body: NewAdjustment) -> Answer<Balance> {
+    let (subject, what) = body.read(&*call.require_plan().await?)?;
+    preview(call, &subject, BalanceChange::Adjustment(what)).await
+}
+
+pub(super) async fn adjust(call: &Call, body: NewAdjustment) -> Answer<json::Adjustment> {
+    let (subject, what) = body.read(&*call.require_plan().await?)?;
     let adjust = Adjust {
         id: call.choose_change_id(body.id.as_deref(), body.key.as_deref(), subject.tenant.as_ref())?,
         lineage: Arc::new(subject.key()),
@@ -157,11 +192,21 @@ pub(super) async fn adjust(call: &Call, body: NewAdjustment) -> Answer<json::Adj
 pub(super) struct NewFreeze {
     tenant: Name,
     user: Option<Name>,
+    /// `*`: all routes, also those of later plans
     route: Name,
     model: Option<Name>,
     region: Option<Name>,
     labels: LabelValues,
+    /// With the route `*`: the freeze that the removal of a person has made in this tenant
+    kind: Option<FreezeKind>,
     reason: String,
+}
+
+/// A close has its own operations.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum FreezeKind {
+    Person,
 }
 
 /// The freeze in a body, and a client with its labels.
@@ -169,7 +214,10 @@ fn read_freeze(call: &Call, body: NewFreeze) -> Result<(Freeze, holdfast_client:
     let NewFreeze { tenant: Name(tenant), route: Name(route), labels, reason, .. } = body;
     let [user, model, region] = [body.user, body.model, body.region].map(|name| Some(name?.0));
     let actor = call.actor()?.to_string();
-    let wire = v1::FreezeRequest { tenant, user, route, model, region, actor, reason, labels: Vec::new() };
+    let kind =
+        body.kind.map_or(v1::FreezeKind::Unspecified, |FreezeKind::Person| v1::FreezeKind::Person).into();
+    let wire =
+        v1::FreezeRequest { tenant, user, route, model, region, kind, actor, reason, labels: Vec::new() };
     Ok((Freeze::try_from(&wire)?, call.client.with_labels(fields::labels(&labels)?)))
 }
 

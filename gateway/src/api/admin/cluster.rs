@@ -14,7 +14,14 @@ use crate::limits::ADMIN_MEMBER_DEADLINE;
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.
 documents! {
-    pub(super) struct Cluster::of(status: v1::StatusResponse, rules_version: Option<u32>, members: Vec<Member>, notes: Vec<String>) {
+    pub(super) struct Cluster::of(status: v1::StatusResponse, rules_version: Option<u32>, members: Vec<Member>, notes: Vec<String>)
+        let leader = status.members.iter().find(|member| member.leading_ms.is_some());
+        let election = leader.and_then(|leader| leader.elections.last().filter(|last| last.term == leader.term));
+    {
+        /// Since when the leader leads
+        leader_since: Option<Instant> = leader.and_then(|leader| count_back(status.ledger_ms, leader.leading_ms)),
+        /// Why the leader has changed, if that was unplanned and at most 10 minutes ago
+        failover?: Option<String> = election.filter(|election| !election.planned).map(|election| election.cause.clone()),
         cluster_id: String = status.cluster_id,
         leader: Option<Bare> = status.leader.map(|leader| Bare(leader.node_id)),
         now: Instant = Instant(status.ledger_ms),
@@ -23,7 +30,7 @@ documents! {
         notes: Vec<String> = notes,
     }
 
-    pub(super) struct Member::of(member: v1::Member, status: &v1::MemberStatus, audit: Option<v1::LastAudit>)
+    pub(super) struct Member::of(member: v1::Member, status: &v1::MemberStatus, audit: Option<v1::LastAudit>, now_ms: u64)
         let known = Some(status).filter(|status| status.reachable);
     {
         id: Bare = Bare(member.id),
@@ -32,6 +39,8 @@ documents! {
         reachable: bool = status.reachable,
         role: Option<String> = known.map(|status| role(status.role)),
         version: Option<String> = known.map(|status| status.version.clone()),
+        /// Since when its process runs
+        started_at: Option<Instant> = count_back(now_ms, status.running_ms),
         lag: Option<u64> = status.lag,
         revision: Option<u64> = known.map(|status| status.revision),
         clock_off_ms: Option<i64> = status.clock_off_ms,
@@ -50,6 +59,10 @@ documents! {
 page!(Gateways { gateways: Gateway });
 page!(Shards { shards: Shard });
 
+fn count_back(now_ms: u64, age_ms: Option<u64>) -> Option<Instant> {
+    now_ms.checked_sub(age_ms?).map(Instant)
+}
+
 /// A client that asks only this member, also if the cluster has no leader.
 fn make_member_client(call: &Call, member: &v1::Member) -> Client {
     call.client.at(&member.client_address).with_stale_reads().with_one_attempt()
@@ -57,7 +70,7 @@ fn make_member_client(call: &Call, member: &v1::Member) -> Client {
 
 pub(super) async fn get(call: &Call) -> Answer<Cluster> {
     let status = call.client.status(false).await?;
-    let members = join_all(status.members.iter().map(|status| member(call, status))).await;
+    let members = join_all(status.members.iter().map(|one| member(call, one, status.ledger_ms))).await;
     let upgrade = call.client.with_deadline(ADMIN_MEMBER_DEADLINE).upgrade_status().await.ok();
     let rules_version = upgrade.as_ref().map(|status| status.rules_version);
     let mut notes: Vec<String> = status.members.iter().flat_map(notes).collect();
@@ -72,7 +85,7 @@ pub(super) async fn get(call: &Call) -> Answer<Cluster> {
     Ok(Cluster::of(status, rules_version, members, notes))
 }
 
-async fn member(call: &Call, status: &v1::MemberStatus) -> Member {
+async fn member(call: &Call, status: &v1::MemberStatus, now_ms: u64) -> Member {
     let member = status.member.clone().unwrap_or_default();
     let audit = if status.reachable {
         make_member_client(call, &member)
@@ -84,7 +97,7 @@ async fn member(call: &Call, status: &v1::MemberStatus) -> Member {
     } else {
         None
     };
-    Member::of(member, status, audit)
+    Member::of(member, status, audit, now_ms)
 }
 
 /// What an operator has to do about a member.

@@ -84,11 +84,13 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    pub(super) fn read(self) -> Result<LineageId, Problem> {
+    pub(super) fn read(&self) -> Result<LineageId, Problem> {
         let [tenant, user, route, model, region] =
-            [self.tenant, self.user, self.route, self.model, self.region].map(|name| Some(name?.0));
+            [&self.tenant, &self.user, &self.route, &self.model, &self.region]
+                .map(|name| Some(name.as_ref()?.0.clone()));
         let labels = encode_labels(&labels(&self.labels)?);
-        let wire = v1::LimitSubject { limit: self.limit.0, tenant, user, route, model, region, labels };
+        let wire =
+            v1::LimitSubject { limit: self.limit.0.clone(), tenant, user, route, model, region, labels };
         Ok(LineageId::try_from(&wire).map_err(|error| error.inside("subject"))?)
     }
 }

@@ -4,7 +4,7 @@
 //! A key's *holder* is a tenant, perhaps with a user, or a role.
 
 use axum::http::StatusCode;
-use holdfast_client::{CallError, ErrorReason, Key, KeyError, Labels, v1};
+use holdfast_client::{CallError, ErrorReason, Key, KeyError, Labels, LastUse, v1};
 use holdfast_oidc::key_prefix;
 use holdfast_proto::access::Rights;
 use holdfast_proto::access::Role;
@@ -21,7 +21,7 @@ use super::fields::{self, LabelValues, Name, Quantities, RoleName, instant_ms, n
 use super::problem::{Answer, Problem};
 use super::reply::CreatedReply;
 use crate::api::quota::outcome_unknown;
-use crate::review::twins;
+use crate::review::{effects, twins};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -42,13 +42,13 @@ pub(super) async fn list(call: &Call) -> Answer<Keys> {
         .client
         .search_keys(v1::SearchKeysRequest { text, tenant, user, page: Some(call.page()?), stale: false })
         .await?;
-    // The list is of use also without a usage record.
-    let mut days = call.client.find_last_uses(&found.credentials).await.unwrap_or_default();
-    let describe = |entry: &v1::CredentialEntry| StoredKey {
-        last_used: days.remove(&entry.id),
+    let last_uses = call.client.find_last_uses(&found.credentials).await;
+    let describe = |(entry, last_use): (&v1::CredentialEntry, LastUse)| StoredKey {
+        last_used: last_use.day().map(str::to_owned),
+        last_use_unknown: last_use == LastUse::Unknown,
         ..StoredKey::of(call, entry, None)
     };
-    Ok(Keys::of(found.credentials.iter().map(describe), &found.next))
+    Ok(Keys::of(found.credentials.iter().zip(last_uses).map(describe), &found.next))
 }
 
 pub(super) async fn get(call: &Call) -> Answer<StoredKey> {
@@ -76,10 +76,14 @@ documents! {
         expired: bool = call.client.has_expired(entry.expires_at_ms),
         /// In lists: the day of its last request in the usage record, as YYYY-MM-DD in UTC
         last_used?: Option<String> = None,
+        /// In lists: the usage record cannot tell whether the key was used
+        last_use_unknown?: bool = false,
+        /// The freeze that stops the key
+        freeze?: Option<json::KeyFreeze> = entry.freeze.as_ref().map(json::KeyFreeze::of),
         /// Why the key does not work now because of its person
         stopped?: Option<String> = Some(entry.stopped.clone()).filter(|why| !why.is_empty()),
         secret?: Option<String> = secret,
-        /// Why a new key may get less than its budget
+        /// Why a new key does not work, or may get less than its budget
         warning?: Option<String> = None,
     }
 }
@@ -174,8 +178,10 @@ pub(super) async fn create(call: &Call, body: NewKey) -> Answer<CreatedReply<Sto
         let about_budgets = crate::review::about_new_key(&call.client, &plan, &key).await;
         warnings.extend(about_budgets.into_iter().take(1));
     }
+    let issued = issue(call, &key).await?;
+    warnings.extend(effects::warn_of_stopped_key(&call.client, &key.id).await);
     let warning = (!warnings.is_empty()).then(|| warnings.join("; also, "));
-    Ok(CreatedReply(StoredKey { warning, ..issue(call, &key).await? }))
+    Ok(CreatedReply(StoredKey { warning, ..issued }))
 }
 
 /// The key that the path names. If the caller has none with this id, the problem names another spelling of the id.

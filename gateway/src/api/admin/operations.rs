@@ -81,12 +81,16 @@ operations! {
     listAmounts "GET /api/admin/amounts" ? "limit tenant user route model region label after most" = changes::amounts,
         "The amounts that were set for single subjects";
     setAmount "PUT /api/admin/amounts" (changes::NewAmount) = changes::set_amount, "Sets the amount of a limit for one subject";
+    previewAmount "POST /api/admin/amounts/preview" (changes::NewAmount) = changes::preview_amount,
+        "The balance of one subject, as it would be with this amount. Changes nothing";
     removeAmount "DELETE /api/admin/amounts" ? "limit:neededLimit tenant user route model region label" = changes::remove_amount,
         "Removes the amount of a subject, so that the plan's counts again";
     adjust "POST /api/admin/adjustments" (changes::NewAdjustment) = changes::adjust, "Books an adjustment or a boost, once for each id or idempotency key";
+    previewAdjustment "POST /api/admin/adjustments/preview" (changes::NewAdjustment) = changes::preview_adjustment,
+        "The balance, as it would be after this adjustment. Changes nothing";
     listFreezes "GET /api/admin/freezes" ? "tenant after most" = balances::freezes,
         "The active freezes. A page ends with the last freeze of a tenant";
-    freeze "POST /api/admin/freezes" (changes::NewFreeze) = changes::freeze, "Refuses new requests of a subject on a route";
+    freeze "POST /api/admin/freezes" (changes::NewFreeze) = changes::freeze, "Refuses new requests of a subject on one route, or on all";
     unfreeze "POST /api/admin/freezes/lift" (changes::NewFreeze) = changes::unfreeze, "Lifts the freeze with these names, and that for the name under which the plan lists its model";
 
     listTenants "GET /api/admin/tenants" ? "search label after most" = tenants::list,
@@ -140,6 +144,8 @@ operations! {
     confirmDispute "POST /api/admin/disputes/{id}/confirm" (decisions::Confirmation) = decisions::confirm,
         "Books disputed usage, unless it has grown since it was read";
     voidDispute "POST /api/admin/disputes/{id}/void" (decisions::Reason) = decisions::void, "Drops disputed usage";
+    previewReversal "GET /api/admin/usage/requests/{id}/reverse" = usage::refund::preview,
+        "What a refund of all the rest of a request would take back, and from which periods";
     reverseRequest "POST /api/admin/usage/requests/{id}/reverse" (decisions::Reversing) = decisions::reverse,
         "Takes back what a request or report has booked, whole or in part";
     listUnknown "GET /api/admin/unknown" ? "tenant after most" = decisions::list_unknown, "Reservations with unknown usage, oldest first";

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::v1;
+use holdfast_client::{CloseError, v1};
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::documents;
-use holdfast_proto::json::{Changed, ClosedTenant, Instant, Labels, LimitAmount, override_in, value};
+use holdfast_proto::json::{Changed, ClosedTenant, Freeze, Instant, Labels, LimitAmount, override_in, value};
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::labels::{SetTenantLabels, check_name};
 use holdfast_proto::ledger::plan::{self, Plan, TenantRecord};
@@ -38,6 +38,7 @@ documents! {
         tenant: String = one.tenant.clone(),
         tier: Option<String> = one.tier.clone(),
         labels: Labels = Labels::of(&one.labels),
+        closed: bool = one.closed,
         main: Option<Balance> = one.main.as_ref().map(|main| Balance::of(Some(&one.tenant), main, at_ms)),
     }
 
@@ -53,6 +54,8 @@ documents! {
         // A record may come from the plan, which has no generation for each tenant. So the tag is of its content.
         etag: String = format!("\"{:032x}\"", xxh3_128(value(&record).to_string().as_bytes())),
         record: Option<Record> = record,
+        /// Who has closed the tenant, when and why
+        closed?: Option<Freeze> = None,
     }
 
     pub(super) struct Record::of(record: v1::TenantRecord)
@@ -69,7 +72,7 @@ documents! {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct ReopenedTenant {
     changed: bool,
-    /// How many other freezes the tenant still has
+    /// How many freezes the tenant still has
     freezes_left: usize,
 }
 
@@ -87,7 +90,8 @@ pub(super) async fn get(call: &Call) -> Answer<TaggedReply<Tenant>> {
     let tenant: TenantId = call.parse_path_name("tenant")?;
     let labels =
         call.client.tenant_labels_page(Some(tenant.as_str()), "").await?.tenants.pop().unwrap_or_default();
-    let tenant = read(call, &tenant, &labels).await?;
+    let closed = call.client.find_close(tenant.as_str()).await?.as_ref().map(Freeze::of);
+    let tenant = Tenant { closed, ..read(call, &tenant, &labels).await? };
     Ok(TaggedReply { etag: tenant.etag.clone(), document: tenant })
 }
 
@@ -198,16 +202,19 @@ pub(super) async fn close(call: &Call, Reason { reason }: Reason) -> Answer<Clos
     }
     let plan = call.require_plan().await?;
     let closed = call.client.close_tenant(&plan, &tenant, &call.actor()?, &checked_reason(&reason)?).await;
-    let (has_frozen, keys) =
-        closed.map_err(|error| outcome_unknown(format!("the tenant may be closed in part ({error})")))?;
-    Ok(ClosedTenant::of(has_frozen, keys))
+    match closed {
+        Ok((was_open, keys)) => Ok(ClosedTenant::of(was_open, keys)),
+        Err(CloseError::Close(error)) => Err(error.into()),
+        Err(CloseError::Keys(error)) => {
+            Err(outcome_unknown(format!("the tenant is closed, but may still have keys ({error})")).into())
+        }
+    }
 }
 
 pub(super) async fn reopen(call: &Call, Reason { reason }: Reason) -> Answer<ReopenedTenant> {
     let tenant: TenantId = call.parse_path_name("tenant")?;
-    let changed = call.client.reopen_tenant(&tenant, &call.actor()?, &checked_reason(&reason)?).await;
     let (changed, freezes_left) =
-        changed.map_err(|error| outcome_unknown(format!("the tenant may be open in part ({error})")))?;
+        call.client.reopen_tenant(&tenant, &call.actor()?, &checked_reason(&reason)?).await?;
     Ok(ReopenedTenant { changed, freezes_left })
 }
 

@@ -25,7 +25,11 @@ pub(crate) fn right_path(requested_path: &str, rules: &[PathRule]) -> Option<Str
     if segments.len() > SEGMENTS_MAX {
         return None;
     }
-    let suffixes = (0..segments.len()).map(|start| segments[start..].join("/"));
+    // A longer prefix is a resource of the API. The files of a container are not those of `/v1/files`.
+    let may_begin_at = |start: &usize| {
+        *start <= 1 || segments[*start] == "v1" || ["v1", "deployments"].contains(&segments[*start - 1])
+    };
+    let suffixes = (0..segments.len()).filter(may_begin_at).map(|start| segments[start..].join("/"));
     let mut paths = suffixes.flat_map(|end| [format!("/{end}"), format!("/v1/{end}")]);
     // Any segments can be the name of a deployment, so Azure's paths are only searched as they were written.
     let is_azure_path =
@@ -133,6 +137,9 @@ mod tests {
         assert_eq!(right("/v1/models/").as_deref(), Some("/v1/models"));
         assert_eq!(right("/models/large").as_deref(), Some("/v1/models/large"));
         for path in ["/", "", "//", "/v1", "/v1/files", "/models/..", "/models/%2e%2e"] {
+            assert_eq!(right(path), None, "{path}");
+        }
+        for path in ["/v1/containers/cntr_1/files/cfile_1/content", "/v1/threads/thread_1/messages"] {
             assert_eq!(right(path), None, "{path}");
         }
         assert_eq!(right(&"/v1/models".repeat(1_000)), None);

@@ -39,9 +39,6 @@ pub fn check_stops(evidence: &Evidence<'_>, verdict: &mut Verdict) {
                 Act::Freeze(Frozen { model: Some(name), .. }) if is_alias(name) && trace.is_by_limiter() => {
                     Some(exceptions::LIMITER_KNOWS_NO_ALIAS)
                 }
-                Act::RemovePerson(_) if is_name_unfrozen(evidence, &stop, trace) => {
-                    Some(exceptions::NAME_UNFROZEN)
-                }
                 _ => None,
             };
             let has_waited =
@@ -57,15 +54,6 @@ pub fn check_stops(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             verdict.report_unless(exception, kind, trace, detail);
         }
     }
-}
-
-/// Whether the freeze of the caller's name in its tenant was lifted between a removal and the end of the call.
-fn is_name_unfrozen(evidence: &Evidence<'_>, removal: &Stop<'_>, trace: &Trace<'_>) -> bool {
-    let caller = &trace.request.caller;
-    let lift =
-        Act::Unfreeze(Frozen { tenant: caller.tenant.clone(), user: Some(caller.user.clone()), model: None });
-    let between = removal.done.began_ms..=*trace.span.end();
-    evidence.history.acts.iter().any(|done| done.act == lift && between.contains(&done.began_ms))
 }
 
 fn is_stopped(evidence: &Evidence<'_>, stop: &Stop<'_>, trace: &Trace<'_>, attempt: &Attempt) -> bool {

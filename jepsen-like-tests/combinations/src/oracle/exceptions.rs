@@ -133,13 +133,6 @@ pub const SLOW_LEDGER: Exception = Exception {
     words: "A request waits at most `ledger.deadline_ms` for the ledger.",
 };
 
-/// The people of a case never sign in, so they have no team in which a removal would delete their keys.
-pub const NAME_UNFROZEN: Exception = Exception {
-    name: "name_unfrozen",
-    page: "guides/people.md",
-    words: "To let them work again in one tenant, lift the name's freezes there",
-};
-
 pub const SHARD_HOLDS_ESTIMATE: Exception = Exception {
     name: "shard_holds_estimate",
     page: "concepts/guarantees.md",
@@ -158,7 +151,7 @@ pub const MAXIMUM_REJECTED: Exception = Exception {
     words: "refuses the one that the gateway has added",
 };
 
-pub const ALL: [Exception; 25] = [
+pub const ALL: [Exception; 24] = [
     SHARD_HOLDS_ESTIMATE,
     BEYOND_RESERVATION_MAX,
     MAXIMUM_REJECTED,
@@ -183,7 +176,6 @@ pub const ALL: [Exception; 25] = [
     WAITS_AGAIN,
     NEW_LEADER_HAS_NO_LINE,
     SLOW_LEDGER,
-    NAME_UNFROZEN,
 ];
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Read-only queries of the book. A stored lineage may be out of date, so a query projects it.
 
+mod change;
 mod decision;
 mod demand;
 mod pages;
@@ -66,9 +67,8 @@ impl Book {
             &self.calendars,
             &mut sink,
         )?;
-        let closed_now = sink.closed.iter().filter(|(account, _)| copy.is_in_running_epoch(account.number));
-        let held: u128 = closed_now.map(|(account, _)| account.columns.reserved).exact_sum();
-        let held_before = held.plus(self.held_on_earlier_accounts(row_index, &copy));
+        let held_before =
+            sink.held_in_running_epoch(&copy).plus(self.held_on_earlier_accounts(row_index, &copy));
         Ok((copy, held_before))
     }
 
@@ -88,5 +88,13 @@ impl Book {
             disputes: self.disputes.len() as u64,
             oldest_unknown_ms: self.derived.unknown.first().map(|(since_ms, _)| *since_ms),
         }
+    }
+}
+
+impl LineageOutput {
+    /// What open reservations hold on those accounts of the running epoch that have just been closed.
+    fn held_in_running_epoch(&self, lineage: &Lineage) -> u128 {
+        let closed = self.closed.iter().filter(|(account, _)| lineage.is_in_running_epoch(account.number));
+        closed.map(|(account, _)| account.columns.reserved).exact_sum()
     }
 }

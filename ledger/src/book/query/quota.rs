@@ -269,6 +269,11 @@ impl Book {
         let available = lineage.current.columns.available;
         let (used, held, limit_amount) = lineage.used_held_and_limit(held_before);
         let tier = compute_tier(&LineageRequest::new(lineage, None, held_before), self.header.rules_version);
+        let frozen = self.is_frozen(key);
+        let amount = match lineage.rule {
+            Some(Rule::Period { limit, .. } | Rule::Concurrency { limit }) => Some(u128::from(limit)),
+            _ => None,
+        };
         QuotaLine {
             limit: key.limit.clone(),
             level: key.level(),
@@ -289,7 +294,10 @@ impl Book {
             tier: if limit_amount.is_some() { tier } else { Tier::Normal },
             debt: saturate(lineage.debt),
             suspended: lineage.debt > 0,
-            frozen: self.is_frozen(key),
+            frozen,
+            closed: frozen && key.tenant.as_ref().is_some_and(|tenant| self.find_close(tenant).is_some()),
+            refusing: lineage.is_refusing(),
+            amount: amount.filter(|amount| Some(*amount) != limit_amount).map(saturate),
             reset_at_ms: reset_at(lineage, now_ms),
             generation: lineage.current.generation,
             epoch_start_ms: lineage.current.epoch_start_ms,
@@ -324,7 +332,7 @@ impl Book {
             frozen.zip(key.dimensions.get(name)).is_none_or(|(frozen, own)| frozen == own)
         };
         let covers = |Freeze { scope, labels, .. }: &Freeze| {
-            is_compatible(ROUTE, Some(scope.route.as_str()))
+            is_compatible(ROUTE, scope.only_route().map(RouteName::as_str))
                 && is_compatible(MODEL, scope.model.as_ref().map(ModelName::as_str))
                 && is_compatible(REGION, scope.region.as_ref().map(|region| region.as_str()))
                 && key.dimensions.contains(labels)
@@ -344,15 +352,12 @@ impl Book {
                     freeze.scope.tenant == *tenant && freeze.scope.user.as_ref() == user && covers(freeze)
                 })
             };
-            let mut routes = self.plan().into_iter().flat_map(|published| &published.plan.routes);
+            let routes = self.plan().into_iter().flat_map(|published| &published.plan.routes);
             own.next().is_some()
-                && routes.any(|route| {
-                    has_freeze_near(&route.name, None, Labels::NONE)
-                        || has_freeze_near(&route.name, key.model(), Labels::NONE)
-                        || key
-                            .labels()
-                            .iter_single_labels()
-                            .any(|label| has_freeze_near(&route.name, None, label))
+                && routes.map(|route| &route.name).chain([&RouteName::all()]).any(|route| {
+                    has_freeze_near(route, None, Labels::NONE)
+                        || has_freeze_near(route, key.model(), Labels::NONE)
+                        || key.labels().iter_single_labels().any(|label| has_freeze_near(route, None, label))
                 })
         };
         is_frozen(None) || (key.user.is_some() && is_frozen(key.user.as_ref()))
@@ -410,6 +415,7 @@ mod tests {
             route: route.parse().unwrap(),
             model: model.map(|model| model.parse().unwrap()),
             region: None,
+            kind: Default::default(),
         }
     }
 

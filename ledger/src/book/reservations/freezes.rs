@@ -1,9 +1,11 @@
 //! Finds the freeze that stops a request.
 
 use crate::book::{Book, Path, RowKind};
+use crate::ids::{RouteName, TenantId, UserId};
 use crate::labels::Labels;
 use crate::plan::OtherNames;
 use crate::record::{Freeze, FreezeScope};
+use crate::rules::FREEZE_KINDS;
 
 impl Book {
     /// The freeze that applies to requests on a path.
@@ -31,10 +33,37 @@ impl Book {
         if self.derived.shares.row_count(Some(&request.tenant), RowKind::Freeze) == 0 {
             return None;
         }
+        if let Some(freeze) = self.find_close(&request.tenant).or_else(|| self.find_person_freeze(request)) {
+            return Some(freeze);
+        }
         [Labels::NONE]
             .into_iter()
             .chain(labels.iter_single_labels())
             .find_map(|label| self.find_freeze_with_label(request, other_names, label))
+    }
+
+    /// The close of a tenant. `None`: it is open.
+    pub fn find_close(&self, tenant: &TenantId) -> Option<&Freeze> {
+        self.freezes.get(&(FreezeScope::of_close(tenant.clone()), Labels::NONE))
+    }
+
+    fn find_person_freeze(&self, request: &FreezeScope) -> Option<&Freeze> {
+        self.freezes
+            .get(&(FreezeScope::of_person(request.tenant.clone(), request.user.clone()?), Labels::NONE))
+    }
+
+    /// A freeze that stops a caller on at least one route, whatever the model. One for all routes comes first.
+    pub fn find_caller_freeze(
+        &self,
+        tenant: &TenantId,
+        user: Option<&UserId>,
+        labels: &Labels,
+    ) -> Option<&Freeze> {
+        let routes = self.plan().into_iter().flat_map(|published| &published.plan.routes);
+        std::iter::once(RouteName::all()).chain(routes.map(|route| route.name.clone())).find_map(|route| {
+            let request = FreezeScope::of_route(tenant.clone(), user.cloned(), route);
+            self.find_widest_freeze(&request, &OtherNames::default(), labels)
+        })
     }
 
     /// As [`Book::find_widest_freeze`], among the freezes with exactly this label.
@@ -46,8 +75,12 @@ impl Book {
     ) -> Option<&Freeze> {
         // A freeze without a user, a model or a region covers all of them. So each is tried as `None` first.
         let mut key = (request.clone(), label);
-        for user in iter_none_then_value(&request.user) {
+        let all_routes = (self.header.rules_version >= FREEZE_KINDS).then(RouteName::all);
+        let routes = || all_routes.iter().chain([&request.route]);
+        let users = iter_none_then_value(&request.user);
+        for (user, route) in users.flat_map(|user| routes().map(move |route| (user.clone(), route))) {
             key.0.user = user;
+            key.0.route = route.clone();
             let names = other_names.all_names(request.model.as_ref()).cloned();
             for model in std::iter::once(None).chain(names.map(Some)) {
                 key.0.model = model;

@@ -10,7 +10,7 @@ use crate::ids::{ModelName, RegionName, UserId};
 use crate::labels::Labels;
 use crate::plan::{Calendar, Override, Overrides};
 use crate::query::{PublishedPlan, RolledBack, TenantVersion};
-use crate::record::{Freeze, FreezeCause, FreezeScope, Header};
+use crate::record::{Freeze, FreezeCause, FreezeKind, FreezeScope, Header};
 
 pub(crate) fn hash_plan(plan: &PublishedPlan) -> u128 {
     let mut out = RowBytes::default();
@@ -102,13 +102,16 @@ pub(crate) fn hash_freeze(freeze: &Freeze) -> u128 {
 }
 
 pub(crate) fn write_scope(scope: &FreezeScope, labels: &Labels, out: &mut RowBytes) {
-    let FreezeScope { tenant, user, route, model, region } = scope;
+    let FreezeScope { tenant, user, route, model, region, kind } = scope;
     out.put_text(tenant.as_str());
     out.put_optional_text(user.as_ref().map(UserId::as_str));
     out.put_text(route.as_str());
     out.put_optional_text(model.as_ref().map(ModelName::as_str));
     out.put_optional_text(region.as_ref().map(RegionName::as_str));
     write_labels(labels, out);
+    if *kind != FreezeKind::Ordinary {
+        out.put_u8(*kind as u8);
+    }
 }
 
 /// Writes nothing without labels, so that such a row has the same hash as under earlier rules versions.

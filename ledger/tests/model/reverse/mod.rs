@@ -3,14 +3,35 @@
 pub mod recorded;
 
 use holdfast_ledger::plan::Level;
-use holdfast_ledger::usage::reversal::{Obstacle, OpenEnds, Part, Reverse};
-use holdfast_ledger::{Amounts, ReservationId, Unit};
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::usage::Who;
+use holdfast_ledger::usage::reversal::{Obstacle, OpenEnds, Part, Recorded, Reverse};
+use holdfast_ledger::{Amounts, Details, ReservationId, Unit};
 
 use crate::lineage::Fact;
 use crate::naive::Model;
 use crate::rows::{Happening, Reservation};
 use crate::subject::Key;
 use crate::verdict::Verdict;
+
+/// A booking of which only the id is known.
+pub fn blank(id: ReservationId) -> Recorded {
+    Recorded {
+        id,
+        who: Who::default(),
+        lane: Lane::Enforced,
+        currency: None,
+        generation: 0,
+        ended_at_ms: 0,
+        cost: Amounts::NONE,
+        legs: Vec::new(),
+        details_of_part: Details::NONE,
+        details_of_rest: Details::NONE,
+        until_ms: u64::MAX,
+        is_reversed: false,
+        open_ends: OpenEnds::default(),
+    }
+}
 
 impl Model {
     pub fn reverse(&mut self, Reverse { id, amounts, booking, .. }: &Reverse) -> Verdict {
@@ -40,9 +61,7 @@ impl Model {
         let cost = |unit| {
             let mut billed = known.legs.iter().filter(|(key, _)| !known.rates.contains(key));
             let tenants = billed.find(|(key, _)| key.level() == Level::Tenant && self.units[key] == unit);
-            tenants.map_or(used.get(unit).unwrap_or(0), |(key, _)| {
-                self.spent_on(key, known.id) - self.withheld.get(&(known.id, key.clone())).unwrap_or(&0)
-            })
+            tenants.map_or(used.get(unit).unwrap_or(0), |(key, _)| self.spent_on(key, known.id))
         };
         let taken = |unit| earlier.iter().filter_map(|part| part.returned.get(unit)).sum::<u64>();
         let before = amounts_of(|unit| cost(unit) - taken(unit));
@@ -99,14 +118,16 @@ impl Model {
         known.legs.iter().filter_map(total).collect()
     }
 
+    /// What a correction has withheld is no longer the booking's usage: an operator has removed it.
     fn spent_on(&self, key: &Key, id: ReservationId) -> u64 {
-        self.log.iter().fold(0, |spent, (_, happening)| match happening {
+        let booked = self.log.iter().fold(0, |spent, (_, happening)| match happening {
             Happening::Leg(on, Fact::End(of, used, _)) if (on, *of) == (key, id) => spent + used,
             Happening::Leg(on, Fact::Correct(of, said, used, _)) if (on, *of) == (key, id) => {
                 spent - said + used
             }
             _ => spent,
-        })
+        });
+        booked - self.withheld.get(&(id, key.clone())).unwrap_or(&0)
     }
 }
 

@@ -2,88 +2,42 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::record::Lane;
-use holdfast_ledger::usage::reversal::{OpenEnds, Recorded, RecordedLeg};
-use holdfast_ledger::usage::{BookingKind, Content, Who};
-use holdfast_ledger::{Amounts, Book, Details, ReservationId};
+use holdfast_ledger::usage::reversal::Recorded;
+use holdfast_ledger::{Book, ReservationId};
+use holdfast_proto::usage::{RowContext, put_row, read_row, reversal_of};
+use holdfast_proto::v1;
 
 #[derive(Default)]
-pub struct Bookings(BTreeMap<ReservationId, Recorded>);
-
-/// A booking of which only the id is known.
-pub fn blank(id: ReservationId) -> Recorded {
-    Recorded {
-        id,
-        who: Who::default(),
-        lane: Lane::Enforced,
-        currency: None,
-        generation: 0,
-        ended_at_ms: 0,
-        cost: Amounts::NONE,
-        legs: Vec::new(),
-        details_of_part: Details::NONE,
-        details_of_rest: Details::NONE,
-        until_ms: u64::MAX,
-        is_reversed: false,
-        open_ends: OpenEnds::default(),
-    }
-}
+pub struct Bookings(BTreeMap<ReservationId, Vec<v1::UsageRow>>);
 
 impl Bookings {
     /// Adds the rows of the last entry.
     pub fn take(&mut self, book: &Book) {
-        for row in &book.rows().rows {
-            let booking = match &row.content {
-                Content::Ended(receipt) if receipt.operation.is_some() => {
-                    let subject = &receipt.hold.subject;
-                    let who = Who {
-                        tenant: Some(subject.tenant.clone()),
-                        user: subject.user.clone(),
-                        ..Who::default()
-                    };
-                    let first = Recorded {
-                        who,
-                        lane: receipt.lane(),
-                        ended_at_ms: book.clock_ms(),
-                        ..blank(receipt.id)
-                    };
-                    self.0.entry(receipt.id).or_insert(first)
-                }
-                Content::Booking(booking) => {
-                    match (&booking.kind, booking.id.and_then(|id| self.0.get_mut(&id))) {
-                        (_, Some(known)) if book.rows().reversal(row).is_some() => {
-                            known.is_reversed = true;
-                            continue;
-                        }
-                        (BookingKind::Confirmation(_), Some(known)) => known,
-                        _ => continue,
-                    }
-                }
-                _ => continue,
-            };
-            for (unit, more) in row.change.used.iter() {
-                booking.cost.set(unit, Some(booking.cost.get(unit).unwrap_or(0) + more));
-            }
-            for (unit, less) in row.change.returned.iter() {
-                booking.cost.set(unit, Some(booking.cost.get(unit).unwrap() - less).filter(|left| *left > 0));
-            }
-            for leg in &book.rows().legs[row.legs.clone()] {
-                let before: u64 = booking
-                    .legs
-                    .extract_if(.., |known| known.lineage == leg.lineage)
-                    .map(|known| known.amount)
-                    .sum();
-                let (lineage, amount) =
-                    (leg.lineage.clone(), u64::try_from(i128::from(before) + leg.change).unwrap());
-                let sum = RecordedLeg { lineage, unit: leg.unit, epoch_start_ms: leg.epoch_start_ms, amount };
-                booking.legs.extend((amount > 0).then_some(sum));
+        for row in read_rows(book) {
+            if let Ok(id) = row.id.parse() {
+                self.0.entry(id).or_default().push(row);
             }
         }
     }
 
     /// A booking that can be taken back for `window_ms`.
     pub fn read(&self, book: &Book, id: ReservationId, window_ms: u64) -> Option<Recorded> {
-        let found = self.0.get(&id)?.clone();
-        Some(Recorded { until_ms: found.ended_at_ms + window_ms, open_ends: book.open_ends(id), ..found })
+        let request = v1::ReverseRequest {
+            id: id.to_string(),
+            actor: "ops".into(),
+            reason: "why".into(),
+            ..Default::default()
+        };
+        Some(reversal_of(&request, self.0.get(&id)?, window_ms, book.open_ends(id)).unwrap()?.booking)
     }
+}
+
+/// The rows of the last entry, as a node stores and reads them.
+pub fn read_rows(book: &Book) -> impl Iterator<Item = v1::UsageRow> {
+    let context = RowContext { record: 1, at_ms: book.clock_ms(), currency: None, legs: &book.rows().legs };
+    book.rows().rows.iter().map(move |row| {
+        let mut bytes = Vec::new();
+        put_row(&mut bytes, row, book.rows().reversal(row), book.rules_version(), &context);
+        read_row(&bytes, row.number, true).unwrap()
+    })
 }

@@ -33,7 +33,7 @@ pub use labelled::Marks;
 use crate::epochs::BEGIN_MS;
 use crate::naive::Model;
 use crate::plans::{self, RECORDS, Scale, VARIANTS, record};
-use crate::reverse::recorded;
+use crate::reverse;
 use crate::traffic::gateway;
 
 /// A whole script.
@@ -390,7 +390,7 @@ impl Script {
                 amounts: *amounts,
                 actor,
                 reason: "test".to_owned(),
-                booking: recorded::blank(id.ulid()),
+                booking: reverse::blank(id.ulid()),
             })),
             Act::Unknown { id, operation: number } => {
                 Command::ReportUnknown(ReportUnknown { id: id.ulid(), operation: operation(number) })
@@ -942,9 +942,14 @@ fn scope_of(subject: &Caller, of_user: bool) -> FreezeScope {
         tenant: subject.tenant_id(),
         user: if of_user { subject.user_id() } else { None },
         // `r1` is no route of any plan.
-        route: if subject.model.is_some() { subject.plans_route() } else { subject.route_name() },
+        route: match (subject.model, subject.region) {
+            (_, Some(_)) if of_user => "*".parse().unwrap(),
+            (Some(_), _) => subject.plans_route(),
+            (None, _) => subject.route_name(),
+        },
         model: subject.model_name(),
         region: subject.region_name(),
+        kind: Default::default(),
     }
 }
 

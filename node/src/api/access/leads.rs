@@ -11,7 +11,7 @@ use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::limits::FREEZES_PER_TENANT_MAX;
 use holdfast_ledger::plan::{LabelSource, Level, Limit, Match, Override, Rule};
 use holdfast_ledger::query::QuerySubject;
-use holdfast_ledger::record::{FreezeCause, FreezeScope, Lane};
+use holdfast_ledger::record::{FreezeCause, FreezeKind, FreezeScope, Lane};
 use holdfast_ledger::{Adjustment, Book, Labels, QuotaLine};
 use holdfast_proto::figures::has_all;
 use holdfast_proto::{Failure, v1};
@@ -82,7 +82,8 @@ impl PersonCheck<'_> {
         };
         self.check_within_tenant(subject, total).map_err(|mut failure| {
             if added > 0 && self.check_within_tenant(subject, after).is_ok() {
-                failure.message += &format!(", since {added} of grants and boosts are added to the amount");
+                failure.message +=
+                    &format!(", since {added} {} of grants and boosts are added to the amount", limit.unit);
             }
             failure
         })?;
@@ -220,8 +221,16 @@ impl PersonCheck<'_> {
         same_period.or_else(|| candidate.max_by_key(|(_, amount)| *amount))
     }
 
-    pub(super) fn check_freeze(&self, scope: &FreezeScope, labels: &Labels) -> Result<(), Failure> {
+    fn check_freeze_reach(&self, scope: &FreezeScope) -> Result<(), Failure> {
         self.permissions.check_lead(Some(&scope.tenant))?;
+        if scope.kind != FreezeKind::Ordinary {
+            return Err(denied_failure("only an operator can close a tenant, stop a person, or undo that"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_freeze(&self, scope: &FreezeScope, labels: &Labels) -> Result<(), Failure> {
+        self.check_freeze_reach(scope)?;
         if scope.user.is_none() && labels.is_empty() {
             return Err(denied_failure(
                 "a lead can only freeze a user, a key or a run; ask an operator for the whole tenant",
@@ -238,7 +247,7 @@ impl PersonCheck<'_> {
 
     /// The book knows who has frozen a subject, but not in which role. So a lead lifts only their own freezes.
     pub(super) fn check_unfreeze(&self, scope: &FreezeScope, labels: &Labels) -> Result<(), Failure> {
-        self.permissions.check_lead(Some(&scope.tenant))?;
+        self.check_freeze_reach(scope)?;
         match find_freeze_cause(self.book, scope, labels) {
             Some(FreezeCause::Operator { actor, .. }) if *actor != self.person.name => Err(denied_failure(
                 format!("{actor} has made this freeze; only they or an operator can lift it"),

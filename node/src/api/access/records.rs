@@ -68,6 +68,18 @@ impl Context {
         v1::CredentialEntry { stopped, person_frozen, ..row.into() }
     }
 
+    /// As [`Context::encode_key_entry`], with the key's freeze.
+    pub(in crate::api) fn encode_listed_key(&self, book: &Book, row: &CredentialRow) -> v1::CredentialEntry {
+        let entry = self.encode_key_entry(book, row);
+        let Holder::Tenant { tenant, user } = &row.credential.holder else { return entry };
+        let user = self.access.spelling.optional(user.clone());
+        let freeze = book.find_caller_freeze(tenant, user.as_ref(), &row.options.labels_of(&row.id));
+        v1::CredentialEntry {
+            freeze: freeze.and_then(|freeze| v1::FreezeInForce::from(freeze).scope),
+            ..entry
+        }
+    }
+
     /// Why a member's keys in a team do not work.
     fn explain_inactive_keys(&self, record: &v1::PersonRecord, tenant: &TenantId) -> Option<String> {
         let Some(facts) = &record.facts else {

@@ -45,7 +45,7 @@ impl PlansService {
         let (revision, found) =
             self.cx.read_with_permissions(|permissions, book| match book.credential(&id) {
                 found if permissions.sees_all() || found.is_some_and(|row| permissions.sees_key(row)) => {
-                    Ok((book.revision(), found.map(|row| self.cx.encode_key_entry(book, row))))
+                    Ok((book.revision(), found.map(|row| self.cx.encode_listed_key(book, row))))
                 }
                 _ => Err(access::foreign_key_failure()),
             })?;
@@ -65,7 +65,7 @@ impl PlansService {
         let (revision, listed) = match access::tenant() {
             None => self.cx.replica().read(|book| {
                 let credentials =
-                    book.credentials_after(after.as_ref()).map(|row| self.cx.encode_key_entry(book, row));
+                    book.credentials_after(after.as_ref()).map(|row| self.cx.encode_listed_key(book, row));
                 (book.revision(), self.cx.fill_page(page.as_ref(), credentials, |entry| entry.id.clone()))
             }),
             Some(_) => {
@@ -76,7 +76,7 @@ impl PlansService {
                         found.extend(
                             rows.iter()
                                 .filter(|row| permissions.sees_key(row))
-                                .map(|row| self.cx.encode_key_entry(book, row)),
+                                .map(|row| self.cx.encode_listed_key(book, row)),
                         );
                         rows.last().map(|row| row.id.clone())
                     })

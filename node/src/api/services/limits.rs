@@ -11,11 +11,13 @@ use holdfast_ledger::command::Request as LedgerRequest;
 use holdfast_ledger::ids::{LimitId, TenantId};
 use holdfast_ledger::labels::{Labels, LineageId};
 use holdfast_ledger::plan::Audience;
+use holdfast_ledger::query::BalanceChange;
 use holdfast_ledger::{Book, Command};
 use holdfast_proto::convert::answers::encode_published;
 use holdfast_proto::convert::commands::decode_other_names;
 use holdfast_proto::convert::labels::{decode_labels, decode_sent, encode_labels};
 use holdfast_proto::figures::has_all;
+use holdfast_proto::v1::preview_change_request::Change;
 use holdfast_proto::{Failure, FieldError, v1};
 use tonic::{Request, Response, Status};
 
@@ -67,9 +69,42 @@ impl v1::limits_server::Limits for LimitsService {
     ) -> Result<Response<v1::ExplainResponse>, Status> {
         self.cx.answer(self.read_explanation(request).await)
     }
+
+    async fn preview_change(
+        &self,
+        request: Request<v1::PreviewChangeRequest>,
+    ) -> Result<Response<v1::PreviewChangeResponse>, Status> {
+        self.cx.answer(self.read_preview(request).await)
+    }
 }
 
 impl LimitsService {
+    async fn read_preview(
+        &self,
+        request: Request<v1::PreviewChangeRequest>,
+    ) -> Result<v1::PreviewChangeResponse, Failure> {
+        let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::PreviewChangeRequest { subject, change } = request.into_inner();
+        let mut subject = LineageId::try_from(&subject.ok_or_else(|| FieldError::missing("subject"))?)?;
+        subject.user = self.cx.access.spelling.optional(subject.user);
+        let owner = subject.tenant.as_ref().map(|tenant| (tenant, subject.user.as_ref()));
+        self.cx.labels_to_read(owner, &subject.labels())?;
+        if let Some(tenant) = &subject.tenant {
+            self.cx.read_with_permissions(|permissions, _| permissions.check_lead(Some(tenant)))?;
+        }
+        let change = match change {
+            None => None,
+            Some(Change::Amount(amount)) => Some(BalanceChange::Amount(amount.try_into()?)),
+            Some(Change::Adjustment(what)) => Some(BalanceChange::Adjustment((&what).try_into()?)),
+        };
+        self.cx.wait_for_read_point(false, at).await?;
+        let at_ms = self.cx.now_ms();
+        let quota = self.cx.replica().read(|book| book.preview_change(subject, change, at_ms));
+        let mut quota = v1::QuotaLine::from(&quota.map_err(|refusal| Failure::from(&refusal))?);
+        quota.apply_wording(&self.cx.replica().wording());
+        Ok(v1::PreviewChangeResponse { quota: Some(quota), at_ms })
+    }
+
     async fn propose<T: Sync>(
         &self,
         request: &Request<T>,

@@ -113,10 +113,13 @@ impl MembersService {
         // One read, so that digest and revision match.
         let (revision, generation, digest) =
             self.cx.replica().read(|book| (book.revision(), book.generation(), book.digest()));
+        let role = encode_role(status.role);
+        let leading =
+            if role == v1::Role::Leader { self.cx.node.find_election_age(status.term) } else { None };
         v1::MemberStatus {
             member: own.map(encode_member),
             reachable: true,
-            role: encode_role(status.role).into(),
+            role: role.into(),
             term: status.term,
             last_index: status.last_index.unwrap_or(0),
             committed_index: status.committed_index.unwrap_or(0),
@@ -139,6 +142,8 @@ impl MembersService {
             links: status.members.iter().filter_map(|member| self.encode_link(member.node_id)).collect(),
             slow_links: self.cx.node.describe_slow_links().into_iter().collect(),
             elections: self.cx.node.list_recent_elections().into_iter().map(encode_election).collect(),
+            running_ms: Some(self.cx.started.elapsed().as_millis() as u64),
+            leading_ms: leading.map(|time| time.as_millis() as u64),
         }
     }
 

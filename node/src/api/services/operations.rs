@@ -6,7 +6,7 @@ use holdfast_ledger::command::{Freeze, ResolveUnknown, Unfreeze};
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::{Command, ReservationId};
 use holdfast_proto::convert::adjust::{decode_adjust, encode_adjusted};
-use holdfast_proto::convert::answers::{encode_answer, encode_frozen, encode_unfrozen};
+use holdfast_proto::convert::answers::encode_answer;
 use holdfast_proto::convert::disputes::{encode_dispute, encode_resolved};
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::convert::operators::decode_place;
@@ -115,8 +115,8 @@ impl OperationsService {
         let labels = decode_labels("labels", &request.get_ref().labels)?;
         let freeze = Command::Freeze(Freeze::try_from(request.get_ref())?).with_labels(labels.into());
         self.cx.refuse_twins_in(&freeze, at).await?;
-        let (answer, revision) = self.cx.propose_freeze(freeze, at).await?;
-        encode_frozen(&answer, revision)
+        let (changed, revision) = self.cx.change_freeze(freeze, at).await?;
+        Ok(v1::FreezeResponse { revision, changed })
     }
 
     async fn read_unknown(
@@ -234,8 +234,8 @@ impl OperationsService {
         let labels = decode_labels("labels", &request.get_ref().labels)?;
         let unfreeze = Command::Unfreeze(Unfreeze::try_from(request.get_ref())?).with_labels(labels.into());
         self.cx.refuse_twins_in(&unfreeze, at).await?;
-        let (answer, revision) = self.cx.propose_unfreeze(unfreeze, at).await?;
-        encode_unfrozen(&answer, revision)
+        let (changed, revision) = self.cx.change_freeze(unfreeze, at).await?;
+        Ok(v1::UnfreezeResponse { revision, changed })
     }
 
     async fn propose_adjust(

@@ -333,7 +333,7 @@ impl SearchService {
             found.extend(
                 rows.iter()
                     .filter(|row| permissions.sees_key(row) && matches_request(row))
-                    .map(|row| self.cx.encode_key_entry(book, row)),
+                    .map(|row| self.cx.encode_listed_key(book, row)),
             );
             rows.last().map(|row| row.id.clone())
         });
@@ -498,5 +498,6 @@ fn describe(book: &Book, tenant: &TenantId, at_ms: u64) -> v1::FoundTenant {
         tier: tier.map(ToString::to_string),
         labels: encode_labels(&book.labels_of(tenant)),
         main: main.map(Into::into),
+        closed: book.find_close(tenant).is_some(),
     }
 }

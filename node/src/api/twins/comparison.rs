@@ -63,7 +63,7 @@ impl<'a> Names<'a> {
         Names {
             key: labels.get(KEY),
             model: scope.model.as_ref().map(ModelName::as_str),
-            route: Some(scope.route.as_str()),
+            route: scope.only_route().map(|route| route.as_str()),
             region: scope.region.as_ref().map(RegionName::as_str),
             labels: Some(labels),
             ..Names::from_subject(&scope.tenant, scope.user.as_ref())

@@ -160,10 +160,19 @@ async fn an_operator_freezes_and_unfreezes() {
     let v1::FreezeInForce { actor, reason, limit, .. } = freeze_in_force;
     assert_eq!((actor.as_deref(), reason.as_str(), limit), (Some("ann"), "abuse", &None));
     assert!(quotas.get_quota(query("u2")).await.unwrap().into_inner().freezes.is_empty());
-    let v1::FreezeRequest { labels: _, tenant, user, route, actor, reason, model, region } =
+    let v1::FreezeRequest { labels: _, kind, tenant, user, route, actor, reason, model, region } =
         freeze("chat.generate", "explained");
-    let unfreeze =
-        v1::UnfreezeRequest { labels: Default::default(), tenant, user, route, actor, reason, model, region };
+    let unfreeze = v1::UnfreezeRequest {
+        labels: Default::default(),
+        kind,
+        tenant,
+        user,
+        route,
+        actor,
+        reason,
+        model,
+        region,
+    };
     assert!(operations.unfreeze(unfreeze).await.unwrap().into_inner().changed);
     ledger.reserve(reserve(&id(), "acme", 1)).await.unwrap();
 }

@@ -84,10 +84,10 @@ test("the check beside a refused run asks about that run", async () => {
 test("an amount that would block somebody needs a second button", async () => {
   await lena.open("subject?tenant=web&user=ada", "ada");
   await lena.press("Raise person-month of ada");
-  await lena.find("textbox", "New amount (USD)").fill("5.000");
+  await lena.find("textbox", "New amount (USD)").fill("5");
   await lena.press("Set amount");
   await lena.sees("This lowers the amount from $68.00 to $5.00.");
-  await lena.find("textbox", "New amount (USD)").fill("1.000");
+  await lena.find("textbox", "New amount (USD)").fill("1");
   for (const _ of [1, 2]) await lena.page.keyboard.press("Enter");
   await lena.sees(/This blocks ada: \$2\.0\d would be used of \$1\.00/);
   await lena.inspects("a change that blocks");
@@ -101,6 +101,38 @@ test("a lead sees the users of her tenant's keys, and cannot remove them", async
   await lena.open("people", "People");
   await lena.sees("ada", lena.find("table", "Users of keys"));
   assert.equal(await lena.find("button", /^Remove/).count(), 0);
+});
+
+test("a lead has her own view and a live status, and a member has neither people nor an overview", async () => {
+  await lena.open("mine", "Mine");
+  await lena.sees("person-month", lena.find("region", "What I have left"));
+  await lena.sees("You have no key yet");
+  await lena.open("people", "People");
+  for (const user of ["ada", "lena"]) await lena.sees(user, lena.find("table", "People"));
+  await lena.inspects("the people of a lead");
+  await lena.open("overview", "Overview");
+  await lena.sees(/All is well\.|refuses requests\./, lena.find("region", "Status"));
+
+  await ada.open("mine", "Mine");
+  await ada.sees("Your lead: lena");
+  assert.equal(await ada.find("link", /^(People|Overview)$/).count(), 0);
+  await ada.open("people", "People");
+  await ada.sees("This view is not for the role member");
+});
+
+test("she sees her lead's freeze on her view and on her key, until it is lifted", async () => {
+  const act = async (verb) => {
+    await lena.press(`${verb} ada`);
+    await lena.find("textbox", "Reason").fill("a lost laptop");
+    await lena.press(verb, lena.page.getByRole("dialog"));
+  };
+  await lena.open("subject?tenant=web&user=ada", "ada");
+  await act("Freeze");
+  await ada.awaits("mine", "Mine", "a lost laptop");
+  await ada.find("cell", "laptop frozen").waitFor();
+  assert.equal(await ada.find("button", /^Unfreeze/).count(), 0);
+  await act("Unfreeze");
+  await eventually(async () => assert.equal((await chat(cluster.gateway, key, 100)).status, 200));
 });
 
 test("the overview has a team without a department, a model without a price, and a provider that fails", async () => {

@@ -164,7 +164,7 @@ test("Check now finds the quota and its line, although the caller's latest model
   await inspect(admin, "check");
 });
 
-test("an update reads only new activity and rates, and keeps focus, scroll position and open tables", async () => {
+test("an update reads only new activity and what is cheap, and keeps focus, scroll position and open tables", async () => {
   await admin.open("overview", "Overview");
   const calls = [];
   admin.page.on("request", (request) => calls.push(new URL(request.url())));
@@ -184,8 +184,9 @@ test("an update reads only new activity and rates, and keeps focus, scroll posit
   await admin.find("row", "Total 3 1 1").waitFor();
   assert.ok(await link.evaluate((element) => element === document.activeElement));
   assert.equal(await admin.page.evaluate(() => scrollY), scrolled);
-  assert.deepEqual(new Set(calls.map(({ pathname }) => pathname)), new Set(["/api/admin/rates", "/api/admin/usage/activity"]));
-  assert.ok(calls.every(({ pathname, searchParams }) => pathname.endsWith("rates") || searchParams.get("after") > 0));
+  const cheap = ["rates", "usage/activity", "quota", "cluster"].map((path) => `/api/admin/${path}`);
+  assert.deepEqual(new Set(calls.map(({ pathname }) => pathname)).difference(new Set([...cheap, "/console/config"])), new Set());
+  assert.ok(calls.every(({ pathname, searchParams }) => !pathname.endsWith("activity") || searchParams.get("after") > 0));
 });
 
 test("a failed update says so, and the next one catches up", async () => {
@@ -194,6 +195,7 @@ test("a failed update says so, and the next one catches up", async () => {
   await admin.page.context().setOffline(true);
   await updatesTo("Traffic and times could not be updated since");
   await updatesTo("Lines could not be updated since");
+  await updatesTo("The gateway does not answer, so the status is unknown.", region("Status"));
   await admin.sees("6 requests in line", rates());
   await inspect(admin, "offline");
 

@@ -72,6 +72,56 @@ async function downloadSecrets() {
   return rows.map((row) => row.split(","));
 }
 
+test("a budget that refuses requests with a little left is named on the overview and in the list", async () => {
+  await olga.awaits("overview", "Overview", "A budget of accounts refuses requests.");
+  await olga.open("tenants", "Tenants");
+  await olga.find("row", /^accounts at a limit .* refuses requests/).waitFor();
+});
+
+test("what the record or a failed read cannot tell is unknown", async () => {
+  for (const filter of ["route=all", "gateway=gateway-0"]) {
+    await olga.open(`overview?range=1h&${filter}`, "Overview");
+    await olga.sees("Refusals are not recorded by these filters");
+    await olga.sees("refusals unknown");
+  }
+
+  await cluster.holdfast("key", "create", "idle", "--tenant", "web");
+  await olga.open("keys", "Keys");
+  const lastUse = (key) => olga.find("row", new RegExp(`^${key} `)).getByRole("cell").nth(2);
+  assert.equal(await lastUse("idle").innerText(), "never");
+  assert.equal(await lastUse("bo-laptop").locator("time").count(), 1);
+  await olga.page.route("**/api/admin/keys?*", async (route) => {
+    const { keys: listed } = await (await route.fetch()).json();
+    await route.fulfill({ json: { keys: listed.map((key) => ({ ...key, last_use_unknown: !key.last_used })), next: null } });
+  });
+  await olga.open("keys", "Keys");
+  assert.equal(await lastUse("idle").innerText(), "unknown");
+
+  await olga.page.route(/api\/admin\/(balances\?most=200|standing)/, (route) => route.abort());
+  olga.expects(/ERR_FAILED/);
+  await olga.open("tenants", "Tenants");
+  await olga.sees("marks may be missing");
+  await olga.open("subject?tenant=web", "web");
+  await olga.sees("Whether requests are refused now could not be checked.");
+  await olga.sees("Whether they are blocked is unknown.");
+  await olga.open("overview", "Overview");
+  await olga.sees("Some of the status could not be read.");
+  olga.expects(undefined);
+  await olga.page.unrouteAll({ behavior: "wait" });
+});
+
+test("a check with a key does not ignore the tenant and the user beside it", async () => {
+  await olga.open("refusals?try=1&try.key=bo-laptop&try.tenant=web&try.user=bo&try.model=small", "Refusals");
+  await olga.sees("It would pass.");
+  for (const [field, other, own, problem] of [["Tenant", "accounts", "web", "belongs to somebody else"], ["User", "cy", "bo", "belongs to the user"]]) {
+    await olga.find("textbox", field).fill(other);
+    await olga.press("Check");
+    await olga.sees(problem);
+    await olga.wasAnswered(400, "/api/admin/explain");
+    await olga.find("textbox", field).fill(own);
+  }
+});
+
 test("a frozen user needs a person, and a removed one does not", async () => {
   await olga.open("people", "People");
   await olga.press("Freeze bo", olga.find("table", "Users with the most usage"));
@@ -242,7 +292,10 @@ test("a closed tenant shows as closed, and reopening it leaves its other freezes
   await olga.arrives("lab");
   await olga.sees("the <b>project</b> has ended", olga.find("region", "Limits"));
   assert.equal(await olga.find("button", /^(Close tenant|Unfreeze lab)$/).count(), 0);
+  assert.equal(await olga.find("region", "Limits").getByText("resets").count(), 0);
   await inspect("a closed tenant");
+  await olga.open("tenants", "Tenants");
+  assert.doesNotMatch(await olga.find("row", /^lab closed/).innerText(), /frozen|resets/);
   await olga.open("overview", "Overview");
   assert.equal(await olga.find("region", "Needs a person").getByText("is closed").count(), 0);
   await olga.open("cluster", "Cluster");
@@ -250,9 +303,20 @@ test("a closed tenant shows as closed, and reopening it leaves its other freezes
 
   await olga.open("subject?tenant=lab", "lab");
   await olga.press("Reopen");
-  await confirm("Reopen tenant", /lab is open again\. It still has 1\sother freeze\./);
+  await confirm("Reopen tenant", /lab is open again\. It still has 1\sfreeze\./);
   await olga.find("button", "Close tenant").waitFor();
   assert.equal(await olga.find("button", /^Reopen/).count(), 0);
+});
+
+test("users of two tenants with the same name stay apart", async () => {
+  const { secret } = await cluster.holdfast("key", "create", "namesake", "--tenant", "shop", "--user", "di");
+  await eventually(async () => assert.equal((await chat(cluster.gateway, secret, 100)).status, 200));
+  await olga.awaits("overview?by=user", "Overview", "di in shop");
+  const ranking = olga.find("region", "By user");
+  assert.match(await olga.find("link", "di in accounts", ranking).getAttribute("href"), /tenant=accounts&user=di/);
+  await olga.press("Show all", ranking);
+  for (const tenant of ["accounts", "shop"]) await olga.find("cell", `di in ${tenant}`, dialog()).waitFor();
+  await olga.page.keyboard.press("Escape");
 });
 
 test("keys from a file: problems name their row, and neither a failure nor Escape loses a secret", async () => {

@@ -53,7 +53,14 @@ const statusOf = async (caller, tokens, headers) => (await chat(up.gateway, keys
 async function applyPlan(document) {
   const file = join(process.env.WORK, "rates.yaml");
   writeFileSync(file, document);
-  await up.holdfast("plan", "apply", file, "--force");
+  await up.holdfast("plan", "apply", file, "--force", "--overwrite");
+}
+
+async function warningsOfCounts() {
+  const file = join(process.env.WORK, "checked.yaml");
+  writeFileSync(file, await activePlan());
+  const { warnings = [] } = await up.holdfast("plan", "check", file);
+  return warnings.filter(({ problem }) => problem.includes("`counts`"));
 }
 
 async function openForm(team) {
@@ -95,7 +102,7 @@ test("the first rate adds two lines to the plan", async () => {
   await admin.inspects("rate wide");
   await admin.page.setViewportSize({ width: 390, height: 844 });
   await admin.inspects("rate phone");
-  await save("6000", "100", /^The rate of web is set\.$/);
+  await save("6,000", "100", /^The rate of web is set\.$/);
   await admin.sees("of 6,000 tokens");
   await admin.inspects("rate set phone");
   const added = /^ {2}team-(tokens|requests)-per-minute: .*wait_max: 30s.*\n/gm;
@@ -172,9 +179,11 @@ test("two clicks from the first screen slow that person, also in the line, and n
   await admin.inspects("line person");
   await admin.press("Set rate");
   await admin.find("spinbutton", "Longest wait (seconds)").fill("600");
+  await admin.sees("such as 300 seconds for openai-slots. If a provider’s quota is still full then, it gets 503.");
   await admin.inspects("line rate");
   await save("", "1", /^The rate of mallory is set\.$/);
   assert.match(await activePlan(), /^ {2}person-tokens-per-minute: .*counts: \{ cached: "?0"? \}/m);
+  assert.deepEqual(await warningsOfCounts(), []);
 
   endStall();
   assert.equal(await job.colleague, 200);
@@ -218,8 +227,17 @@ test("a rate of tokens slows a job that fills a quota with max_tokens", async ()
   for (let sent = 0; sent < 3; sent++) assert.equal(await send(keys.ada), 200);
 });
 
+test("a new rate counts cached tokens if the plan's other rate does", async () => {
+  const plain = (await activePlan()).replace(/, counts: \{ cached: "?0"? \}/g, "");
+  await applyPlan(plain.replace(/^ {2}team-tokens-per-minute: .*\n/m, ""));
+  await openForm("web");
+  await save("9000", "", /^The rate of web is set\.$/);
+  assert.doesNotMatch(await activePlan(), /counts: \{ cached/);
+  assert.deepEqual(await warningsOfCounts(), []);
+});
+
 test("a limit of the same name with another interval is left alone", async () => {
-  await applyPlan((await activePlan()).replace("per: 1m", "per: 1h"));
+  await applyPlan((await activePlan()).replace(/(team-tokens-per-minute: .*)per: 1m/, "$1per: 1h"));
   await openForm("web");
   await admin.sees("does not count a tenant’s tokens per minute");
   await admin.leaves();

@@ -92,7 +92,7 @@ test("the link works once, and leads to a budget and a key that OpenAI's SDK can
   assert.deepEqual(await addresses(), [`${up.gateway}/console/#/start`]);
   await admin.find("link", "Overview").click();
   await admin.find("link", "get started").click();
-  await admin.find("textbox", "Budget (USD)").fill("75");
+  await admin.find("textbox", "Budget (USD)").fill("$75");
   await admin.press("Set budget");
   await admin.find("textbox", "Key name").fill("up-gateway");
   await admin.press("Create key");
@@ -155,7 +155,7 @@ test("the link works once, and leads to a budget and a key that OpenAI's SDK can
 });
 
 test("the first week needs no YAML: a team and a key with budgets, a price, and an alert", async (context) => {
-  const wide = { viewport: { width: 1440, height: 900 } };
+  const wide = { viewport: { width: 1440, height: 900 }, timezoneId: "Europe/Berlin" };
   const { up, admin, provider } = await begin(context, "OPENAI_API_KEY", "OPENAI_BASE_URL", "/openai/v1", wide);
   const messages = [];
   const slack = createServer(async (request, response) => (messages.push((await json(request)).text), response.end("ok")));
@@ -178,8 +178,34 @@ test("the first week needs no YAML: a team and a key with budgets, a price, and 
   await fills("New tenant", { Name: "web" }, "Create tenant");
   await admin.sees("exists already");
   await admin.press("Cancel");
+  await fills("New tenant", { Name: "lab", "Budget (USD)": "2.500", Department: "research" }, "Create tenant");
+  await admin.sees("write 2500 or 2.50");
+  await admin.find("textbox", "Budget (USD)").fill("$2,500.00");
+  await admin.press("Create tenant", admin.page.getByRole("dialog"));
+  await admin.sees("2500.00 USD cannot be used up: company-month");
+
+  await admin.open("start", "Get started");
+  await admin.find("textbox", "Tenant").fill("web");
+  await admin.page.keyboard.press("Enter");
+  await admin.sees("of web stays $40.00");
+
   await goes("Keys");
+  await admin.press("Keys from a file");
+  const year = new Date().getFullYear() + 2;
+  const buffer = Buffer.from(`user,tenant,id,expires\nbo,lab,guest,${year}-06-30\n`);
+  await admin.page.getByLabel("CSV file").setInputFiles({ name: "guests.csv", mimeType: "text/csv", buffer });
+  await admin.press("Check file");
+  await admin.sees(`Jun 30, ${year}`, admin.find("table", "New keys"));
+  await admin.press(/^Create 1\skey/);
+  await admin.press("Download the secrets");
+  await admin.press("Done");
+  await admin.sees(`Jun 30, ${year}`, admin.find("table", "Keys"));
+  await admin.press("Change expiry of key guest");
+  assert.equal(await admin.page.getByLabel("Last day").inputValue(), `${year}-06-30`);
+  await admin.press("Cancel");
   await fills("New key", { Name: "ci", Tenant: "web", User: "ada", "Budget (USD)": "2" }, "Create key");
+  await admin.find("group", "Secret").waitFor();
+  for (const _ of [1, 2, 3]) await admin.page.keyboard.press("Escape");
   const secret = await admin.find("group", "Secret").getByRole("code").innerText();
   await admin.press("Done");
   await admin.sees("of $2");
@@ -230,6 +256,18 @@ test("the first week needs no YAML: a team and a key with budgets, a price, and 
   await eventually(async () => assert.equal((await asks()).headers.get("x-holdfast-price"), null));
   await eventually(() => assert.match(messages.join("\n"), /25.% used.*key-month/));
   assert.match((await up.holdfast("plan", "get")).document, /# To give one team another amount/);
+
+  const program = `http://127.0.0.1:${slack.address().port}/events`;
+  await fills("Change", { URL: program });
+  await admin.find("combobox", "Format").selectOption("standard");
+  await admin.press("Save");
+  await admin.press("Done");
+  await admin.sees(/^JSON$/);
+  await admin.press("Change");
+  assert.equal(await admin.find("combobox", "Format").inputValue(), "standard");
+  assert.equal(await admin.find("textbox", "URL").inputValue(), program);
+  await admin.press("Save");
+  await admin.sees("Nothing was changed.");
 
   await goes("Overview");
   await admin.sees("Nothing to fix or decide");

@@ -2,8 +2,9 @@
 
 use std::iter::once_with;
 
-use holdfast_client::{Client, v1};
+use holdfast_client::{Client, LastUse, v1};
 use holdfast_ledger::credential::Holder;
+use holdfast_ledger::ids::RouteName;
 use holdfast_proto::access::Role;
 use holdfast_proto::json;
 use serde_json::{Map, Value};
@@ -27,11 +28,9 @@ pub async fn run(settings: &Settings, client: &Client) -> Outcome {
         // The client needs the ledger's time to tell which keys have expired.
         client.ask_ledger_ms().await;
         bar.inc(page.credentials.len() as u64);
-        // The list is of use also without a usage record.
-        let days = client.find_last_uses(&page.credentials).await.unwrap_or_default();
-        for entry in &page.credentials {
-            let last_used = days.get(&entry.id);
-            list.add(|| document(entry, last_used), once_with(|| row(client, entry, last_used)));
+        let last_uses = client.find_last_uses(&page.credentials).await;
+        for (entry, last_use) in page.credentials.iter().zip(&last_uses) {
+            list.add(|| document(entry, last_use), once_with(|| row(client, entry, last_use)));
         }
         after = page.next;
         if !bar.suspend(|| list.end_page())? || after.is_empty() {
@@ -41,12 +40,14 @@ pub async fn run(settings: &Settings, client: &Client) -> Outcome {
     }
 }
 
-fn row(client: &Client, entry: &v1::CredentialEntry, last_used: Option<&String>) -> [String; 10] {
+fn row(client: &Client, entry: &v1::CredentialEntry, last_use: &LastUse) -> [String; 10] {
     let tenant = match (role(entry), &entry.tenant) {
         (Some(role), _) => format!("({role})"),
         (None, tenant) => tenant.as_deref().map(name).unwrap_or_default(),
     };
+    let freeze = entry.freeze.as_ref().filter(|_| entry.stopped.is_empty()).map(describe_freeze);
     let notes = [
+        (freeze.is_some(), freeze.as_deref().unwrap_or_default()),
         (client.has_expired(entry.expires_at_ms), "expired"),
         (!entry.stopped.is_empty(), if entry.person_frozen { "person frozen" } else { "stopped" }),
         (entry.forward_only, "forward only"),
@@ -61,9 +62,23 @@ fn row(client: &Client, entry: &v1::CredentialEntry, last_used: Option<&String>)
         instant(entry.set_at_ms),
         entry.actor.clone(),
         entry.expires_at_ms.map(instant).unwrap_or_default(),
-        last_used.cloned().unwrap_or_default(),
+        match last_use {
+            LastUse::Day(day) => day.clone(),
+            LastUse::Never => "never".to_owned(),
+            LastUse::Unknown => "unknown".to_owned(),
+        },
         notes.iter().filter(|(applies, _)| *applies).map(|(_, note)| *note).collect::<Vec<_>>().join(", "),
     ]
+}
+
+fn describe_freeze(freeze: &v1::FreezeScope) -> String {
+    if freeze.kind() == v1::FreezeKind::Close {
+        "tenant closed".to_owned()
+    } else if freeze.route == RouteName::ALL {
+        "frozen".to_owned()
+    } else {
+        format!("frozen on {}", name(&freeze.route))
+    }
 }
 
 /// The role of a key that belongs to no tenant.
@@ -72,14 +87,16 @@ fn role(entry: &v1::CredentialEntry) -> Option<Role> {
     holder.tenant().is_none().then(|| Role::from(&holder))
 }
 
-fn document(entry: &v1::CredentialEntry, last_used: Option<&String>) -> Map<String, Value> {
+fn document(entry: &v1::CredentialEntry, last_use: &LastUse) -> Map<String, Value> {
     let v1::CredentialEntry { id, tenant, user, operator, label, actor, .. } = entry;
     document! {
         id, tenant, user, operator, label, actor,
         created_at: instant(entry.created_at_ms),
         set_at: instant(entry.set_at_ms),
         expires_at: entry.expires_at_ms.map(instant),
-        last_used?: last_used,
+        last_used?: last_use.day(),
+        last_use_unknown?: *last_use == LastUse::Unknown,
+        freeze?: entry.freeze.as_ref().map(json::KeyFreeze::of),
         role?: role(entry).filter(|_| !operator).map(Role::as_str),
         stopped?: Some(&entry.stopped).filter(|why| !why.is_empty()),
         forward_only?: entry.forward_only,

@@ -288,8 +288,10 @@ async fn issue(
         labels?: json::Labels::of(&entry.labels),
         amounts?: Some(BTreeMap::from_iter(amounts)).filter(|amounts| !amounts.is_empty()),
     };
+    let mut warnings = warnings.to_vec();
+    warnings.extend(holdfast_gateway::review::effects::warn_of_stopped_key(client, &key.id).await);
     // Standard output has the secret only, for scripts.
-    warnings::show(settings, object, warnings, || format!("{secret}\n"))?;
+    warnings::show(settings, object, &warnings, || format!("{secret}\n"))?;
     if !settings.output.is_json() {
         eprintln!("Keep it: it is not shown again.");
         for (limit, amount) in &key.amounts {

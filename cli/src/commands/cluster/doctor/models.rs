@@ -15,7 +15,7 @@ use holdfast_ledger::rules::RULES_VERSION_MAX;
 use super::Observations;
 use super::findings::Findings;
 use super::findings::Level::{Unchecked, Warning};
-use super::names::{format_first_names, list_freezes};
+use super::names::format_first_names;
 use crate::calls;
 use crate::commands::labels::if_there;
 use crate::failure::Outcome;
@@ -55,7 +55,7 @@ async fn read(client: &Client) -> Result<UnlistedModelSubjects, CallError> {
     }
     // Convert each freeze to a subject without a limit, so that one function checks both kinds.
     let as_subject = |freeze: v1::FreezeInForce| {
-        let v1::FreezeScope { tenant, user, route, model, region, labels } = freeze.scope?;
+        let v1::FreezeScope { tenant, user, route, model, region, labels, .. } = freeze.scope?;
         Some(v1::LimitSubject {
             limit: String::new(),
             tenant: Some(tenant),
@@ -66,7 +66,7 @@ async fn read(client: &Client) -> Result<UnlistedModelSubjects, CallError> {
             labels,
         })
     };
-    let freezes: Vec<_> = list_freezes(client).await?.into_iter().filter_map(as_subject).collect();
+    let freezes: Vec<_> = client.list_freezes(None).await?.into_iter().filter_map(as_subject).collect();
     Ok(UnlistedModelSubjects {
         freezes: describe_unlisted(&policy, &freezes),
         amounts: describe_unlisted(&policy, &amounts),

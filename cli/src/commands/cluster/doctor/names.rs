@@ -74,7 +74,7 @@ async fn read(client: &Client) -> Result<NamesWithCapitals, CallError> {
         note(&mut capitals.keys, key.tenant(), key.user());
     }
     note_amounts(client, &mut capitals).await?;
-    for scope in list_freezes(client).await?.iter().flat_map(|freeze| &freeze.scope) {
+    for scope in client.list_freezes(None).await?.iter().flat_map(|freeze| &freeze.scope) {
         note(&mut capitals.freezes, &scope.tenant, scope.user());
     }
     note_frozen_people(client, &mut capitals).await?;
@@ -122,19 +122,6 @@ async fn note_debts(client: &Client, capitals: &mut NamesWithCapitals) -> Result
         }
     }
     Ok(())
-}
-
-/// All freezes.
-pub async fn list_freezes(client: &Client) -> Result<Vec<v1::FreezeInForce>, CallError> {
-    let mut freezes = Vec::new();
-    let mut next = Some(String::new());
-    while let Some(after) = next {
-        let page = Some(v1::Page { after, ..Default::default() });
-        let page = client.search_freezes(v1::SearchFreezesRequest { page, ..Default::default() }).await?;
-        freezes.extend(page.freezes);
-        next = Some(page.next).filter(|next| !next.is_empty());
-    }
-    Ok(freezes)
 }
 
 /// The first names, and how many more there are.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use holdfast_client::{CallError, Client, v1};
 use holdfast_gateway::review::effects::warn_of_amount;
+use holdfast_gateway::review::effects::warn_of_period;
 use holdfast_gateway::review::{above_a_wider_budget, gains};
 use holdfast_ledger::labels::{LineageId, SetAmount};
 use holdfast_ledger::plan::{Level, Override, Plan};
@@ -95,6 +96,9 @@ async fn change(
         client.set_amount(&set).await.map_err(|error| explain_failure(&what, error, money, &subject))?;
     let after = if answer.changed { balance(client, money.plan(), &subject).await } else { before.clone() };
 
+    let mut warnings = warnings.to_vec();
+    warnings.extend(money.plan().zip(after.as_ref()).and_then(|(plan, after)| warn_of_period(plan, after)));
+
     let document = document! {
         ..json::Changed::published(&answer),
         ..json::SubjectNames::of(&wire),
@@ -103,7 +107,7 @@ async fn change(
         after: after.as_ref().map(json::Limit::of),
         replaced?: replaced.map(|earlier| earlier.map(json::LimitAmount::of)),
     };
-    warnings::show(settings, document, warnings, || {
+    warnings::show(settings, document, &warnings, || {
         let amount_text = |amount| override_text(&wire.limit, amount, money);
         let limit_and_owner = format!("{} for {}", wire.limit, owner_text(&wire));
         let generation = answer.generation;

@@ -1,6 +1,6 @@
 //! `holdfast tenant close` and `holdfast tenant reopen`.
 
-use holdfast_client::Client;
+use holdfast_client::{Client, CloseError};
 use holdfast_gateway::review::twins;
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::plan::Rollout;
@@ -36,11 +36,13 @@ pub async fn close(settings: &Settings, client: &Client, Args { tenant, reason }
         format!("the route {} is in a dry run, which refuses nothing; only the removal of the keys has an effect there", route.name)
     }));
     let closed = client.close_tenant(&plan, &tenant, &named_actor()?, &reason).await;
-    let (has_frozen, keys) = closed.map_err(|error| {
-        calls::failure(&what, error).advise("The tenant may be closed in part. Repeat the command.")
+    let (was_open, keys) = closed.map_err(|error| match error {
+        CloseError::Close(error) => calls::failure(&what, error),
+        CloseError::Keys(error) => calls::failure(&what, error)
+            .advise("The tenant is closed, but may still have keys. Repeat the command."),
     })?;
     let count = format_count(keys.len(), "key");
-    warnings::show(settings, json::ClosedTenant::of(has_frozen, keys), &notes, || {
+    warnings::show(settings, json::ClosedTenant::of(was_open, keys), &notes, || {
         format!(
             "{} is closed: its requests are refused, and its usage stays in the record. Removed: {count}.\n`{}` admits its requests again.\n",
             name(tenant.as_str()),
@@ -55,7 +57,7 @@ pub async fn reopen(settings: &Settings, client: &Client, Args { tenant, reason 
         reopened.map_err(|error| calls::failure(&format!("tenant reopen {tenant}"), error))?;
     let left = (freezes_left > 0).then(|| {
         format!(
-            "the tenant still has {} with another cause; `holdfast quota {tenant}` shows it",
+            "the tenant still has {}; `holdfast quota {tenant}` shows it",
             format_count(freezes_left, "freeze")
         )
     });

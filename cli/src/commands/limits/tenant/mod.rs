@@ -26,7 +26,7 @@ use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
 use crate::output::{Rows, document};
 use crate::settings::Settings;
-use crate::show::{Money, instant, labels_text, name, override_in, override_text, tenant_command};
+use crate::show::{Money, instant, labels_text, name, one_line, override_in, override_text, tenant_command};
 
 /// Commands on tenants.
 #[derive(Debug, clap::Subcommand)]
@@ -55,7 +55,7 @@ pub enum Command {
     Close(close::Args),
     /// Admit the requests of a closed tenant again
     Reopen(close::Args),
-    /// Show a tenant's record and its labels
+    /// Show a tenant's record, its labels, and whether it is closed
     Get {
         /// The tenant
         tenant: String,
@@ -63,7 +63,7 @@ pub enum Command {
         #[arg(long, value_name = "N")]
         generation: Option<u64>,
     },
-    /// List the tenants that have a record or labels, in the plan or set by command
+    /// List the tenants that have a record or labels, or are closed
     List,
     /// Send a tenant's events to a URL
     #[command(subcommand)]
@@ -87,25 +87,26 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 
 async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Option<u64>) -> Outcome {
     let is_latest = generation.is_none();
-    // A tenant may have labels but no record. So a missing current record is an error only if there are no labels
-    // either.
+    // A tenant may have labels or be closed, but have no record. So a missing current record is an error only without those.
     let answer = match read(client, "get", tenant, generation).await {
         Err(failure) if !is_latest || failure.reason != Some(ErrorReason::NotFound) => return Err(failure),
         answer => answer,
     };
-    // Labels have no history.
+    // Labels and closes have no history.
     let labels = if is_latest { label::read_for_tenant(client, tenant).await? } else { Default::default() };
-    let answer = answer
-        .or_else(|failure| if labels.labels.is_empty() { Err(failure) } else { Ok(Default::default()) })?;
+    let close = if is_latest { read_closes(client, Some(tenant)).await?.remove(tenant) } else { None };
+    let is_known = !labels.labels.is_empty() || close.is_some();
+    let answer = answer.or_else(|failure| if is_known { Ok(Default::default()) } else { Err(failure) })?;
     let entry = answer.tenant.unwrap_or_else(|| v1::TenantEntry { tenant: tenant.to_owned(), record: None });
     let set_by_command = answer.setting.as_ref().map(|v1::TenantSetting { generation, at_ms, actor }| {
         let removed = entry.record.is_none();
         document! { set_by_generation: generation, set_at: instant(*at_ms), actor, removed }
     });
-    let document = document! { ..entry_document(&entry, &labels.labels), ..set_by_command, };
+    let document = document! { ..entry_document(&entry, &labels.labels), ..set_by_command, closed?: close.as_ref().map(json::Freeze::of), };
     let money = money::load_table_format(settings, client, true).await;
     settings.output.show(&document, || {
         let planned = if entry.record.is_some() { "This record comes from the plan.\n" } else { "" };
+        let absence = if answer.setting.is_some() { "was removed" } else { "does not exist" };
         let origin = answer.setting.map_or(planned.to_owned(), |setting| {
             let v1::TenantSetting { generation, at_ms, actor } = setting;
             let hidden = if is_latest { hidden_text(tenant, &money) } else { String::new() };
@@ -114,10 +115,27 @@ async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Opt
         let record = if entry.record.is_some() {
             entries_text(std::slice::from_ref(&entry), &money) + &origin
         } else {
-            format!("the record of tenant {tenant} was removed\n{origin}")
+            format!("the record of tenant {tenant} {absence}\n{origin}")
         };
+        let record = close.iter().map(close_text).collect::<String>() + &record;
         if labels.labels.is_empty() { record } else { format!("{record}\n{}", label::table(&labels)) }
     })
+}
+
+/// The closes of all tenants or of one, by tenant.
+async fn read_closes(client: &Client, tenant: Option<&str>) -> Outcome<BTreeMap<String, v1::FreezeInForce>> {
+    let closes =
+        client.list_closes(tenant).await.map_err(|error| calls::failure("reading the closes", error))?;
+    Ok(closes.into_iter().filter_map(|close| Some((close.scope.clone()?.tenant, close))).collect())
+}
+
+fn close_text(close: &v1::FreezeInForce) -> String {
+    format!(
+        "The tenant is closed since {}, by {}: {}\n\n",
+        instant(close.at_ms),
+        close.actor(),
+        one_line(&close.reason)
+    )
 }
 
 /// A warning if the record set by a command hides the tenant's record in the plan. Edits of the plan then have no effect on the
@@ -206,6 +224,8 @@ enum Origin {
     Command,
     /// The tenant has no record, only labels that a command has set.
     Labels,
+    /// The tenant has neither, but is closed.
+    Close,
 }
 
 impl Origin {
@@ -215,6 +235,7 @@ impl Origin {
             Origin::Plan => "plan",
             Origin::Command => "record",
             Origin::Labels => "labels",
+            Origin::Close => "close",
         }
     }
 }
@@ -224,9 +245,16 @@ async fn list(settings: &Settings, client: &Client) -> Outcome {
     let mut list = Listing::new(
         settings.output,
         "tenants",
-        ["tenant", "from", "user", "tier", "limit", "amount", "labels"],
+        ["tenant", "from", "user", "tier", "limit", "amount", "labels", "note"],
     );
     let labels = label::read_for_all_tenants(client).await?;
+    let closes = read_closes(client, None).await?;
+    // The tenants that are listed also without a record. Labels come last, so they win.
+    let origins: BTreeMap<String, Origin> = closes
+        .keys()
+        .map(|tenant| (tenant.clone(), Origin::Close))
+        .chain(labels.keys().map(|tenant| (tenant.clone(), Origin::Labels)))
+        .collect();
     let mut labelled = Vec::new();
     let mut after = String::new();
     let mut generation = None;
@@ -236,14 +264,17 @@ async fn list(settings: &Settings, client: &Client) -> Outcome {
         let page = page.map_err(|error| calls::failure("tenant list", error))?;
         // Use the generation of the first page. A later generation may have changes that earlier pages lack.
         let generation = *generation.get_or_insert(page.generation);
-        for (entry, origin) in merge_active_records(&page.tenants, money.plan(), &labels, &after, &page.next)
+        for (entry, origin) in merge_active_records(&page.tenants, money.plan(), &origins, &after, &page.next)
         {
             let labels = labels.get(&entry.tenant).map_or(&[][..], Vec::as_slice);
             // In JSON, the list `tenants` has only the records that a command has set, as in the first release. The
             // others go into separate fields.
             if settings.output.is_json() && origin != Origin::Command {
-                let others = if origin == Origin::Plan { &mut planned } else { &mut labelled };
-                others.push(Value::from(entry_document(&entry, labels)));
+                match origin {
+                    Origin::Plan => planned.push(entry_document(&entry, labels)),
+                    Origin::Labels => labelled.push(entry_document(&entry, labels)),
+                    Origin::Command | Origin::Close => {}
+                }
                 continue;
             }
             let rows = once_with(|| entry_rows(&entry, &money)).flatten();
@@ -256,13 +287,15 @@ async fn list(settings: &Settings, client: &Client) -> Outcome {
                     limit,
                     amount,
                     labels_text(labels),
+                    if closes.contains_key(&entry.tenant) { "closed" } else { "" }.to_owned(),
                 ]
             };
             list.add(|| entry_document(&entry, labels), rows.map(full_row));
         }
         after = page.next;
         if !list.end_page()? || after.is_empty() {
-            let about = document! { generation, plan_tenants: planned, labelled_tenants: labelled };
+            let closed: Vec<_> = closes.values().map(json::Freeze::of).collect();
+            let about = document! { generation, plan_tenants: planned, labelled_tenants: labelled, closed_tenants: closed };
             return list.end(about, "no tenant has a record\n", "");
         }
     }
@@ -288,7 +321,7 @@ async fn read_optional_plan(client: &Client) -> Outcome<Option<Plan>> {
 fn merge_active_records(
     set: &[v1::TenantEntry],
     plan: Option<&Plan>,
-    labels: &BTreeMap<String, Vec<v1::Label>>,
+    without_record: &BTreeMap<String, Origin>,
     after: &str,
     last: &str,
 ) -> Vec<(v1::TenantEntry, Origin)> {
@@ -300,11 +333,11 @@ fn merge_active_records(
         (entry.tenant.clone(), (entry, Origin::Plan))
     });
     let set = set.iter().map(|entry| (entry.tenant.clone(), (entry.clone(), Origin::Command)));
-    let labelled = labels.range::<str, _>((Bound::Excluded(after), end)).map(|(tenant, _)| {
-        (tenant.clone(), (v1::TenantEntry { tenant: tenant.clone(), record: None }, Origin::Labels))
+    let others = without_record.range::<str, _>((Bound::Excluded(after), end)).map(|(tenant, origin)| {
+        (tenant.clone(), (v1::TenantEntry { tenant: tenant.clone(), record: None }, *origin))
     });
     // For the same tenant, the later source wins.
-    labelled.chain(of_plan).chain(set).collect::<BTreeMap<_, _>>().into_values().collect()
+    others.chain(of_plan).chain(set).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
 /// A record and the labels of its tenant as a JSON document.

@@ -98,7 +98,8 @@ impl Freezes {
     /// Notes the freezes in these events, and the people whose records have changed.
     pub(super) fn note_changes(&self, events: &[v1::Event], people: &BTreeSet<&str>) {
         let is_freeze = |event: &&v1::Event| {
-            !event.shadow && matches!(event.kind.as_str(), "FROZEN" | "UNFROZEN" | "BREACHED")
+            let kinds = ["FROZEN", "UNFROZEN", "BREACHED", "TENANT_CLOSED", "TENANT_REOPENED"];
+            !event.shadow && kinds.contains(&event.kind.as_str())
         };
         let mut outdated = self.outdated.lock();
         outdated.tenants.extend(events.iter().filter(is_freeze).filter_map(|event| event.tenant.clone()));
@@ -191,7 +192,7 @@ fn covers(
         policy.plan().source_of(label.0) == Some(LabelSource::Tenant)
             || labels.all().iter().any(|sent_label| sent_label == label)
     };
-    policy.route_for(request).is_some_and(|route| route.name == scope.route)
+    policy.route_for(request).is_some_and(|route| scope.only_route().is_none_or(|only| route.name == *only))
         && scope.model.as_ref().is_none_or(|frozen| request.all_names().any(|name| name == frozen))
         && (scope.region.is_none() || scope.region == request.region)
         && frozen_labels.iter().all(has_label)
@@ -207,25 +208,14 @@ async fn read_freezes(
     tenant: Option<&String>,
 ) -> Result<HashMap<TenantId, TenantFreezes>, CallError> {
     let mut by_tenant: HashMap<TenantId, TenantFreezes> = HashMap::new();
-    let mut after = String::new();
-    loop {
-        let page = Some(v1::Page { after, ..Default::default() });
-        let page = client
-            .search_freezes(v1::SearchFreezesRequest { tenant: tenant.cloned(), page, stale: false })
-            .await?;
-        for wire in page.freezes.iter().filter_map(|freeze| freeze.scope.as_ref()) {
-            let scope = FreezeScope::try_from(wire)?;
-            let by_user = by_tenant.entry(scope.tenant.clone()).or_default();
-            by_user
-                .entry(scope.user.clone())
-                .or_default()
-                .push((scope, decode_labels("labels", &wire.labels)?));
-        }
-        if page.next.is_empty() {
-            return Ok(by_tenant);
-        }
-        after = page.next;
+    for wire in
+        client.list_freezes(tenant.map(String::as_str)).await?.into_iter().filter_map(|freeze| freeze.scope)
+    {
+        let scope = FreezeScope::try_from(&wire)?;
+        let by_user = by_tenant.entry(scope.tenant.clone()).or_default();
+        by_user.entry(scope.user.clone()).or_default().push((scope, decode_labels("labels", &wire.labels)?));
     }
+    Ok(by_tenant)
 }
 
 /// Whether a request may run with a model that the ledger has not been asked about.

@@ -2,6 +2,7 @@
 //! One further handler lists the ledger's events.
 
 pub(super) mod activity;
+pub(super) mod refund;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -53,6 +54,11 @@ pub(super) async fn list(call: &Call) -> Answer<UsageRows> {
 }
 
 pub(super) async fn request(call: &Call) -> Answer<RequestRows> {
+    Ok(RequestRows::of(&read_request_rows(call).await?))
+}
+
+/// The whole rows of the request that the path names, oldest first. There is at least one.
+async fn read_request_rows(call: &Call) -> Answer<Vec<v1::UsageRow>> {
     let id = call.parse_path_name::<ReservationId>("id")?;
     let _permit = reader(call).permit()?;
     let selection = v1::UsageSelection { filters: vec![is("id", [id.to_string()])], ..Default::default() };
@@ -82,7 +88,7 @@ pub(super) async fn request(call: &Call) -> Answer<RequestRows> {
             )
         )))
     } else {
-        Ok(RequestRows::of(&rows))
+        Ok(rows)
     }
 }
 

@@ -75,6 +75,7 @@ export type Audit = {
 };
 
 export type Balance = {
+  amount?: Count;
   boosts?: Array<Boost>;
   debt: Count;
   disputed: Count;
@@ -91,6 +92,7 @@ export type Balance = {
   model?: string;
   ratio: number;
   refilling?: Count;
+  refuses?: "closed" | "frozen" | "debt" | "spent" | "held";
   region?: string;
   remaining: Count | null;
   reset_at: Instant | null;
@@ -150,7 +152,9 @@ export type ClosedTenant = {
 
 export type Cluster = {
   cluster_id: string;
+  failover?: string;
   leader: Count | null;
+  leader_since: Instant | null;
   members: Array<Member>;
   notes: Array<string>;
   now: Instant;
@@ -209,10 +213,12 @@ export type Event = {
   allowed?: Count;
   amount?: string;
   at: Instant;
+  change?: string;
   credential?: string;
   currency?: string;
   disputed?: UnitAmounts;
   epoch?: Instant;
+  expires_at?: Instant;
   first_rolled_back?: Count;
   forced?: boolean;
   generation?: Count;
@@ -325,6 +331,7 @@ export type Forecast = {
 export type Freeze = {
   actor?: string;
   at: Instant;
+  kind?: "close" | "person";
   labels?: Labels;
   limit?: string;
   model?: string;
@@ -394,8 +401,10 @@ export type Key = {
   expired: boolean;
   expires_at: Instant | null;
   forward_only: boolean;
+  freeze?: KeyFreeze;
   id: string;
   labels: Labels;
+  last_use_unknown?: boolean;
   last_used?: string;
   names_users: boolean;
   role: RoleName | null;
@@ -418,6 +427,11 @@ export type KeyFileRow = {
   budget: string | null;
   key: PlannedKey;
   row: Count;
+};
+
+export type KeyFreeze = {
+  kind?: "close" | "person";
+  route: string;
 };
 
 export type Keys = {
@@ -457,6 +471,7 @@ export type Left = {
 export type LevelName = "global" | "tenant" | "user";
 
 export type Limit = {
+  amount?: Count;
   boosts?: Array<Boost>;
   debt: Count;
   disputed: Count;
@@ -472,6 +487,7 @@ export type Limit = {
   model?: string;
   ratio: number;
   refilling?: Count;
+  refuses?: "closed" | "frozen" | "debt" | "spent" | "held";
   region?: string;
   remaining: Count | null;
   reset_at: Instant | null;
@@ -498,6 +514,7 @@ export type LimitLoss = {
 };
 
 export type ListedTenant = {
+  closed: boolean;
   labels: Labels;
   main: Balance | null;
   tenant: string;
@@ -539,6 +556,7 @@ export type Member = {
   reachable: boolean;
   revision: Count | null;
   role: string | null;
+  started_at: Instant | null;
   version: string | null;
   voter: boolean;
 };
@@ -758,6 +776,23 @@ export type Record = {
   limits: Overrides;
   tier: string | null;
   users: { [name: string]: Overrides };
+};
+
+export type RefundPreview = {
+  at: Instant;
+  booked_at: Instant;
+  budgets: Array<RefundedBudget>;
+  currency: string | null;
+  left: UnitAmounts;
+  refunded: UnitAmounts;
+};
+
+export type RefundedBudget = {
+  epoch: Instant;
+  is_running: boolean;
+  returned: Count;
+  subject: SubjectNames;
+  unit: UnitName;
 };
 
 export type ReopenedTenant = {
@@ -1011,6 +1046,7 @@ export type SumLine = {
 
 export type Tenant = {
   actor?: string;
+  closed?: Freeze;
   etag: string;
   from: string | null;
   labels: Labels;

@@ -127,7 +127,7 @@ impl Lineage {
         if amount > allowance {
             return Err(invalid(
                 "take",
-                format!("is more than the limit gives in this epoch, which is {allowance}"),
+                format!("is more than the limit gives in this period, which is {allowance} {}", self.unit),
             ));
         }
         self.update_grants_and_boosts(|operated| operated.net.decrease(amount as i128));
@@ -141,7 +141,7 @@ impl Lineage {
         if amount > used {
             return Err(invalid(
                 "correct",
-                format!("is more than what was used in this epoch, which is {used}"),
+                format!("is more than what was used in this period, which is {used} {}", self.unit),
             ));
         }
         self.refund(amount, sink);

@@ -74,6 +74,11 @@ impl Lineage {
         self.held_full_since_ms = 0;
     }
 
+    /// Whether the alert about refusals was sent, and still holds.
+    pub(crate) fn is_refusing(&self) -> bool {
+        self.crossed & threshold_bit(REFUSING) != 0 && self.is_nearly_full()
+    }
+
     /// Whether spending and holds together leave little.
     pub(crate) fn is_nearly_full(&self) -> bool {
         ratio(self, 0).is_some_and(|ratio| reaches(REFUSING_PERCENT_MIN, ratio))

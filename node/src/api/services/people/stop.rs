@@ -7,18 +7,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_ledger::command::{Freeze, RemoveCredential, Unfreeze};
+use holdfast_ledger::command::{Freeze, PERSON_REASON, RemoveCredential, Unfreeze};
 use holdfast_ledger::credential::{CredentialRow, Holder};
 use holdfast_ledger::ids::{ActorName, CredentialId, TenantId, UserId};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::limits::REGISTRY_VALUE_BYTES_MAX;
-use holdfast_ledger::record::{FreezeCause, FreezeScope};
+use holdfast_ledger::record::{FreezeKind, FreezeScope};
 use holdfast_ledger::{Answer, Book, Command};
 use holdfast_oidc::{actor_name, key_prefix};
 use holdfast_proto::access::Role;
-use holdfast_proto::convert::answers::{encode_credential_set, encode_frozen};
+use holdfast_proto::convert::answers::{encode_credential_set, encode_frozen, encode_unfrozen};
 use holdfast_proto::convert::operators::checked_reason;
-use holdfast_proto::people::FREEZE_REASON;
 use holdfast_proto::v1::stop_person_request::Act;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tokio::time::Instant;
@@ -190,18 +189,11 @@ impl PeopleService {
         actor: &ActorName,
         at: Instant,
     ) -> Result<bool, Failure> {
-        let plan = self.cx.replica().read(|book| book.plan().map(|published| published.plan.clone()));
         let mut changed = false;
-        let routes: BTreeSet<_> =
-            plan.iter().flat_map(|plan| &plan.routes).map(|route| &route.name).collect();
         for tenant in tenants.iter().filter_map(|tenant| tenant.parse::<TenantId>().ok()) {
-            for route in &routes {
-                let scope = FreezeScope::of_route(tenant.clone(), Some(user.clone()), (*route).clone());
-                let freeze =
-                    Command::Freeze(Freeze { scope, actor: actor.clone(), reason: FREEZE_REASON.to_owned() });
-                let (answer, revision) = self.cx.propose_freeze(freeze, at).await?;
-                changed |= encode_frozen(&answer, revision)?.changed;
-            }
+            let scope = FreezeScope::of_person(tenant, user.clone());
+            let freeze = Freeze { scope, actor: actor.clone(), reason: PERSON_REASON.to_owned() };
+            changed |= self.cx.change_freeze(Command::Freeze(freeze), at).await?.0;
         }
         Ok(changed)
     }
@@ -276,18 +268,35 @@ impl Context {
         ))
     }
 
+    /// Proposes a `Freeze` or an `Unfreeze`. Returns whether it has changed anything, and the revision.
+    pub(in crate::api) async fn change_freeze(
+        &self,
+        mut command: Command,
+        at: Instant,
+    ) -> Result<(bool, u64), Failure> {
+        self.normalize_user_names(&mut command)?;
+        self.wait_for_read_point(false, at).await?;
+        let parts = self.replica().read(|book| book.split_by_route(&command));
+        let mut outcome = (false, 0);
+        for part in parts.unwrap_or_else(|| vec![command]) {
+            let (changed, revision) = if matches!(part.plain(), Command::Freeze(_)) {
+                let (answer, revision) = self.propose_freeze(part, at).await?;
+                (encode_frozen(&answer, revision)?.changed, revision)
+            } else {
+                let (answer, revision) = self.propose_unfreeze(part, at).await?;
+                (encode_unfrozen(&answer, revision)?.changed, revision)
+            };
+            outcome = (outcome.0 || changed, revision);
+        }
+        Ok(outcome)
+    }
+
     /// Lifts a freeze. If the removal of a person has made this freeze, lifting it means that the user name belongs to
     /// somebody else in this tenant. So the keys with that name work again there.
-    pub(in crate::api) async fn propose_unfreeze(
-        &self,
-        command: Command,
-        at: Instant,
-    ) -> Result<(Answer, u64), Failure> {
+    async fn propose_unfreeze(&self, command: Command, at: Instant) -> Result<(Answer, u64), Failure> {
         let Command::Unfreeze(Unfreeze { scope, actor, .. }) = command.clone() else {
             return self.propose_one(command, at).await;
         };
-        let scope = FreezeScope { user: self.access.spelling.optional(scope.user), ..scope };
-        self.wait_for_read_point(false, at).await?;
         let user = scope
             .user
             .as_ref()
@@ -318,9 +327,10 @@ fn warn_of_missed_users(book: &Book, spellings: &BTreeSet<UserId>) -> Vec<String
 
 /// The freezes that were made when this person was frozen or removed.
 pub(super) fn find_person_freezes(book: &Book, user: &UserId) -> Vec<FreezeScope> {
-    let is_person_freeze = |cause: &FreezeCause| matches!(cause, FreezeCause::Operator { reason, .. } if reason == FREEZE_REASON);
     book.freezes()
-        .filter(|freeze| freeze.scope.user.as_ref() == Some(user) && is_person_freeze(&freeze.cause))
+        .filter(|freeze| {
+            freeze.scope.user.as_ref() == Some(user) && book.kind_of_freeze(freeze) == FreezeKind::Person
+        })
         .map(|freeze| freeze.scope.clone())
         .collect()
 }

@@ -102,6 +102,7 @@ pub(super) fn report(
         let numbers = reader.between(from_ms, until_ms)?;
         let mut coverage = reader.coverage(from_ms, until_ms, cx.now_ms())?;
         coverage.rows_in_gaps = reader.count_in_accepted_gaps(&numbers);
+        coverage.cluster_began_ms = cx.replica().read(|book| book.record_began_ms());
         let began_at_ms = if coverage.cause.is_empty() { 0 } else { coverage.from_ms };
         let rows = numbers.end - numbers.start;
         let last = numbers.end - 1;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use holdfast_ledger::ids::{ShardId, TenantId};
+use holdfast_ledger::record::FreezeKind;
 use holdfast_ledger::shard::Shard;
 use holdfast_ledger::usage::reversal::{Obstacle, Recorded, RecordedLeg, Reversed};
 use holdfast_ledger::{Answer, Book, Command, Refusal, ReservationId, Unit};
@@ -154,7 +155,10 @@ fn note_freezes(notes: &mut Vec<v1::ReversalNote>, book: &Book, booking: &Record
     for freeze in book.freezes().filter(|freeze| freeze.scope.tenant == *tenant) {
         let v1::FreezeScope { tenant, user, route, model, region, .. } = (&freeze.scope).into();
         let covers_user = freeze.scope.user.is_none() || freeze.scope.user == booking.who.user;
-        if covers_user && Some(&freeze.scope.route) == booking.who.route.as_ref() {
+        let covers_route =
+            freeze.scope.only_route().is_none_or(|only| Some(only) == booking.who.route.as_ref());
+        // A close, or the stop of a person, is no effect of a booking.
+        if covers_user && covers_route && freeze.scope.kind == FreezeKind::Ordinary {
             let labels = encode_labels(&freeze.labels);
             let flags = subject_flags(&v1::LimitSubject {
                 tenant: Some(tenant),
@@ -190,7 +194,7 @@ fn note_ended_epochs(notes: &mut Vec<v1::ReversalNote>, booking: &Recorded, reve
         add_note(
             notes,
             "ended_epoch",
-            format!("The booking's epoch of {limit} has ended, so the reversal only repays debt there."),
+            format!("The booking's period of {limit} has ended, so the refund only repays debt there."),
             None,
         );
         let shown = match (unit, &booking.currency) {
@@ -205,7 +209,7 @@ fn note_ended_epochs(notes: &mut Vec<v1::ReversalNote>, booking: &Recorded, reve
             add_note(
                 notes,
                 "repaid_debt",
-                format!("The running epoch of {limit} has repaid {shown} of earlier debt. That stays used."),
+                format!("The running period of {limit} has repaid {shown} of earlier debt. That stays used."),
                 Some(command),
             );
         }

@@ -245,6 +245,7 @@ impl Leader {
             route: "chat".parse().unwrap(),
             model: caller.model.map(|model| model.parse().unwrap()),
             region: None,
+            kind: Default::default(),
         };
         let freeze = Freeze { scope, actor: "ops".parse().unwrap(), reason: "abuse".to_owned() };
         let answer = self.apply(&Command::Freeze(freeze));

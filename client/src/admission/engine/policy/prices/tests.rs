@@ -197,6 +197,7 @@ fn a_freeze_also_covers_a_spelling_that_has_its_own_limit() {
         route: "all".parse().unwrap(),
         model: Some("vendor/big".parse().unwrap()),
         region: None,
+        kind: Default::default(),
     };
     let scopes = super::super::list_freeze_scopes(Some(&plan), &scope);
     let models = Vec::from_iter(scopes.iter().map(|scope| scope.model.as_ref().unwrap().as_str()));

@@ -1,18 +1,19 @@
-// Changes of one subject's limit: its amount, a boost, an adjustment.
+// Changes of one subject's limit: its amount, a boost, an adjustment. The ledger says beforehand what each makes of the balance.
 
 import { toQuery } from "../app/address.js";
-import { send } from "../app/api.js";
+import { Problem, send } from "../app/api.js";
 import { isOperator, me, now } from "../app/session.js";
 import { field, input, select } from "../parts/controls.js";
 import { ask, showWarning } from "../parts/dialog.js";
-import { h } from "../parts/dom.js";
-import { sum } from "../parts/plot.js";
-import { queryOf, whoText } from "../text/names.js";
+import { h, replace } from "../parts/dom.js";
+import { queryOf, sentence, whoText } from "../text/names.js";
 import { DAY_MS, HOUR_MS } from "../text/times.js";
-import { fromTyped, isBucket, numberTyped, toTyped, unitName, withUnit } from "../text/units.js";
+import { fromTyped, inMoney, isBucket, leftText, toTyped, unitName, withUnit } from "../text/units.js";
 import { newUlid, reasonField } from "./common.js";
 
 /** @import { Line, Subject } from "../app/types.js" */
+
+const TYPING_PAUSE_MS = 250;
 
 /** What tells the three changes apart. */
 export const MEANINGS = {
@@ -42,27 +43,76 @@ const titleOf = (line) => `${line.id} of ${whoText(line.subject)}`;
 function amountField(line, label, value = "", hint = "") {
   const box = input(value, { required: true });
   box.addEventListener("focus", () => box.select());
-  return { element: field(`${label} (${unitName(line.unit)})`, box, hint), read: () => fromTyped(box.value, line.unit), number: () => numberTyped(box.value, line.unit) };
+  return { element: field(`${label} (${unitName(line.unit)})`, box, hint), read: () => fromTyped(box.value, line.unit), box };
 }
 
 /**
- * The warning for a change that leaves a subject nothing.
+ * Whether a balance has too little for any request. A freeze is no effect of an amount.
  * @param {Line} line
- * @param {number} limit What it would have. Not a number: the gateway will say what is wrong.
- * @param {number} [used] What it would have used.
  */
-function blocking(line, limit, used = line.epoch === "continuous" ? 0 : Number(line.used)) {
-  const isWorse = line.limit === null || limit - used < Number(line.limit) - Number(line.used);
-  const [has, of] = [used, limit].map((amount) => withUnit(Math.max(0, Math.round(amount) || 0), line.unit));
-  return limit <= used && (isWorse || limit === 0) && `This blocks ${whoText(line.subject)}: ${has} would be used of ${of}.`;
+const isExhausted = ({ refuses, limit }) => ["debt", "spent", "held"].includes(refuses ?? "") || (limit !== null && BigInt(limit) === 0n);
+
+/**
+ * @param {Line} before
+ * @param {Line} after
+ */
+function warnOfBlock(before, after) {
+  if (!isExhausted(after)) return false;
+  const { unit, limit, used, debt, refuses } = after;
+  const effect = isExhausted(before) ? `This leaves ${whoText(before.subject)} blocked` : `This blocks ${whoText(before.subject)}`;
+  if (refuses === "held") return `${effect}: running requests hold all that would be left of ${withUnit(limit, unit)}.`;
+  if (after.epoch !== "continuous") return `${effect}: ${withUnit(used, unit)} would be used of ${withUnit(limit, unit)}.`;
+  return refuses === "debt" ? `${effect} until a debt of ${withUnit(debt, unit)} is repaid.` : `${effect}: the limit would be ${withUnit(limit, unit)}.`;
 }
 
 /**
- * A boost ends by itself, so it must not become a part of the amount.
- * @param {Line} line
+ * The warning about a change, from its preview.
+ * @param {Promise<Line>} preview
+ * @param {(after: Line) => string | false} warn
  */
-export const ownAmount = (line) =>
-  line.limit === null ? null : BigInt(line.limit) - sum((line.boosts ?? []).map(({ amount }) => BigInt(amount)));
+async function checkPreview(preview, warn) {
+  try {
+    return warn(await preview);
+  } catch (error) {
+    if (!(error instanceof Problem)) throw error;
+    // The change itself will say what is wrong with it.
+    if (error.status >= 400 && error.status < 500) return false;
+    return `The effect of this change is unknown: ${error.message}.`;
+  }
+}
+
+/**
+ * What a period gives and has left.
+ * @param {Line} after
+ */
+function describePeriod({ limit, amount, remaining, unit }) {
+  if (limit === null) return "This period will have no limit.";
+  const cause = amount === undefined ? "" : " That includes its boosts, adjustments and what was carried over.";
+  return `This period will have ${withUnit(limit, unit)}, with ${leftText(remaining, unit)} left.${cause}`;
+}
+
+/**
+ * A sentence about the typed amount, which follows the typing.
+ * @param {HTMLInputElement} box
+ * @param {() => Promise<Line>} preview
+ */
+function periodNote(box, preview) {
+  const note = h("p", { role: "status" });
+  let timer = 0;
+  const update = async () => {
+    const typed = box.value;
+    if (!typed.trim()) return replace(note);
+    const text = await preview().then(describePeriod, (error) => sentence(inMoney(error.message)));
+    if (box.value === typed) replace(note, text);
+  };
+  box.addEventListener("input", () => {
+    replace(note, "…");
+    clearTimeout(timer);
+    timer = window.setTimeout(() => box.isConnected && update(), TYPING_PAUSE_MS);
+  });
+  void update();
+  return note;
+}
 
 /** @type {(text: string, answer: { warning?: string }) => string} */
 export const withWarning = (text, { warning }) => (warning ? `${text} But ${warning}.` : text);
@@ -75,23 +125,32 @@ export function raise(line) {
     ? "For each interval that the plan names for this rate."
     : "It may also be lower.";
   const bound = isOperator() ? "Write “unlimited” for no limit." : "It can be at most the tenant’s own amount.";
-  const amount = amountField(line, "New amount", isRate ? "" : toTyped(ownAmount(line), line.unit), `${what} ${bound}`);
+  const present = line.amount ?? line.limit;
+  const amount = amountField(line, "New amount", isRate ? "" : toTyped(present, line.unit), `${what} ${bound}`);
   const burst = input();
+  const read = () => ({ subject: line.subject, amount: amount.read(), burst: fromTyped(burst.value, line.unit) || undefined });
+  /** @type {() => Promise<Line>} */
+  const preview = async () => send("POST", "amounts/preview", read());
   const act = async () => {
-    const body = { subject: line.subject, amount: amount.read(), burst: fromTyped(burst.value, line.unit) || undefined };
-    return withWarning(`${titleOf(line)} is now ${amount.read()}.`, await send("PUT", "amounts", body));
+    const body = read();
+    return withWarning(`${titleOf(line)} is now ${body.amount}.`, await send("PUT", "amounts", body));
   };
   const content = [
     standing(line, MEANINGS.Raise),
     amount.element,
     isRate && field("Burst", burst, "The most that can be used at once. If it is empty, that is the amount."),
+    line.epoch !== "continuous" && periodNote(amount.box, preview),
   ];
-  const doubt = () => {
-    const [typed, own] = [amount.number(), ownAmount(line)];
-    const cut = !isRate && own !== null && typed < own;
-    const lowers = cut && `This lowers the amount from ${withUnit(own, line.unit)} to ${withUnit(Math.round(typed), line.unit)}.`;
-    return blocking(line, typed + Number(line.limit ?? 0) - Number(own ?? 0)) || lowers;
+  /** @param {Line} after */
+  const warnOfLess = ({ amount: own, limit, unit }) => {
+    if (isRate || limit === null) return false;
+    if (own !== undefined && BigInt(limit) < BigInt(own)) {
+      return `This period will have only ${withUnit(limit, unit)} of the ${withUnit(own, unit)}, because adjustments have taken from it.`;
+    }
+    const next = own ?? limit;
+    return present !== null && BigInt(next) < BigInt(present) && `This lowers the amount from ${withUnit(present, unit)} to ${withUnit(next, unit)}.`;
   };
+  const doubt = () => checkPreview(preview(), (after) => warnOfBlock(line, after) || warnOfLess(after));
   ask({ title: `Raise ${titleOf(line)}`, content, confirm: "Set amount", doubt, act });
 }
 
@@ -119,6 +178,14 @@ function booking(line) {
     if (JSON.stringify(what) !== last) [id, last] = [newUlid(now()), JSON.stringify(what)];
     return send("POST", "adjustments", { id, subject: line.subject, ...what });
   };
+}
+
+/**
+ * @param {Line} line
+ * @param {Record<string, string>} what
+ */
+function checkAdjustment(line, what) {
+  return checkPreview(send("POST", "adjustments/preview", { subject: line.subject, reason: "", ...what }), (after) => warnOfBlock(line, after));
 }
 
 /** @param {Line} line */
@@ -156,7 +223,7 @@ export function endBoost(line, id) {
     return "The boost has ended.";
   };
   const content = [h("p", {}, "What is left of the boost goes. What was used of it stays used."), reason.element];
-  const doubt = () => blocking(line, Number(line.limit) - Number(line.boosts?.find((one) => one.id === id)?.amount));
+  const doubt = () => checkAdjustment(line, { end_boost: id });
   ask({ title: `End the boost of ${titleOf(line)}`, content, confirm: "End boost", doubt, act });
 }
 
@@ -181,11 +248,7 @@ export function adjust(line) {
     await book({ [kind.value]: amount.read(), reason: reason.read() });
     return `${titleOf(line)} is adjusted.`;
   };
-  const doubt = () => {
-    const [limit, used, typed] = [Number(line.limit ?? Infinity), Number(line.used), amount.number()];
-    if (kind.value === "take") return blocking(line, limit - typed);
-    return ["charge", "set_used"].includes(kind.value) && blocking(line, limit, kind.value === "charge" ? used + typed : typed);
-  };
+  const doubt = () => checkAdjustment(line, { [kind.value]: amount.read() });
   ask({
     title: `Adjust ${titleOf(line)}`,
     content: [standing(line, MEANINGS.Adjust), field("What", kind, adjustmentHint()), amount.element, reason.element],

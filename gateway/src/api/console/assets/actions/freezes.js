@@ -9,13 +9,16 @@ import { whoText } from "../text/names.js";
 import { withWarning } from "./amounts.js";
 import { reasonField } from "./common.js";
 
+/** Also those of later plans. */
+export const ALL_ROUTES = "*";
+
 /** @param {import("../app/types.js").Who} who */
 export function freeze(who) {
   const routes = me.plan?.routes ?? [];
-  const route = select([["", "all routes"], ...routes.map((known) => /** @type {const} */ ([known, known]))]);
+  const route = select([[ALL_ROUTES, "all routes"], ...routes.map((known) => /** @type {const} */ ([known, known]))]);
   const reason = reasonField();
   const act = async () => {
-    for (const one of route.value ? [route.value] : routes) await send("POST", "freezes", { ...who, route: one, reason: reason.read() });
+    await send("POST", "freezes", { ...who, route: route.value, reason: reason.read() });
     return `${whoText(who)} is frozen.`;
   };
   const about = h("p", {}, "New requests are refused until somebody lifts the freeze. Those that run already go on.");

@@ -11,7 +11,7 @@ import { table } from "../parts/table.js";
 import { count, counted } from "../text/amounts.js";
 import { toCsv } from "../text/csv.js";
 import { name, sentence } from "../text/names.js";
-import { time } from "../text/times.js";
+import { expiryTime } from "../text/times.js";
 
 /** @import { Key, KeyFileCheck } from "../../generated/answers.js" */
 
@@ -116,7 +116,7 @@ function preview({ keys, skipped, warnings }) {
     { title: "User and key", kind: "prose", cell: ({ key }) => [name(key.user), h("small", {}, joined([name(key.description), name(key.id)]))] },
     { title: "Tenant", cell: ({ key }) => name(key.tenant) },
     { title: "Budget", kind: "number", cell: budgetCell },
-    { title: "Expires", kind: "minor", cell: ({ key }) => (key.expires_at ? time(key.expires_at) : soft("never")) },
+    { title: "Expires", kind: "minor", cell: ({ key }) => (key.expires_at ? expiryTime(key.expires_at) : soft("never")) },
   ]);
   const content = [
     // With the focus on the table, the dialog would open below its warnings.

@@ -1,17 +1,16 @@
 // Makes, rotates and removes keys, and changes their expiry.
 
-import { refresh } from "../app/address.js";
 import { send } from "../app/api.js";
 import { budgetOf, isOperator, labelNames, me, now } from "../app/session.js";
 import { clientSettings } from "../panels/settings.js";
 import { callout, row } from "../parts/blocks.js";
 import { button, field, inline, input, moneyInput, select } from "../parts/controls.js";
-import { ask, openDialog } from "../parts/dialog.js";
+import { ask, openDialog, showOnce } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { snippet } from "../parts/snippet.js";
 import { counted } from "../text/amounts.js";
 import { capital, legible } from "../text/names.js";
-import { DAY_MS, MINUTE_MS, dateText, localDay, time } from "../text/times.js";
+import { DAY_MS, MINUTE_MS, lastDay, lastDayText, localDay, time } from "../text/times.js";
 import { fromTyped, unitName } from "../text/units.js";
 
 /** @import { Key, Who } from "../app/types.js" */
@@ -33,13 +32,7 @@ export const secretOnce = (secret, served) => [
  * @param {Key & { secret: string }} key
  */
 function showSecret({ secret, warning }) {
-  /** @param {() => void} close */
-  const content = (close) => [
-    warning && callout("warn", `${capital(warning)}.`),
-    secretOnce(secret),
-    h("div", { class: "row end" }, button("Done", close, { class: "primary" })),
-  ];
-  openDialog("Your new key", content, true).addEventListener("close", refresh);
+  showOnce("Your new key", [warning && callout("warn", `${capital(warning)}.`), secretOnce(secret)], true);
 }
 
 /**
@@ -152,7 +145,7 @@ function expiriesAfterRotation(key) {
   const options = lifetimesBelow(daysMax);
   if (daysMax !== Infinity) return select([...options, [String(daysMax), `in ${counted(daysMax, "day")}`]], String(daysMax));
   if (key.expired) return select(options, "90");
-  return select([["", key.expires_at ? `as before, ${dateText(key.expires_at)}` : "never, as before"], ...options], "");
+  return select([["", key.expires_at ? `as before, ${lastDayText(key.expires_at)}` : "never, as before"], ...options], "");
 }
 
 /** @param {Key} key */
@@ -191,17 +184,18 @@ export function changeExpiry(key) {
     openDialog(title, (close) => [note, h("div", { class: "row end" }, button("Close", close))]);
     return;
   }
-  const presentDay = key.expires_at && !key.expired ? localDay(Date.parse(key.expires_at)) : "";
+  const presentDay = key.expires_at && !key.expired ? lastDay(key.expires_at) : "";
   const max = isLimited ? localDay(latestMs) : "9999-12-30";
   const day = input(isLimited ? max : presentDay, { type: "date", required: true, min: localDay(now()), max });
   const never = input("", { type: "checkbox" });
   never.addEventListener("change", () => (day.disabled = never.checked));
   const act = async () => {
+    if (!isLimited && !never.checked && day.value === presentDay) return "Nothing was changed.";
     const endMs = Math.min(Date.parse(`${day.value}T23:59:59`), latestMs);
     const body = never.checked ? { never: true } : { expires_at: new Date(endMs).toISOString() };
     /** @type {Key} */
     const { expires_at } = await send("POST", `keys/${encodeURIComponent(key.id)}/expiry`, body);
-    return expires_at ? `The key expires on ${dateText(expires_at)}.` : "The key never expires.";
+    return expires_at ? `The key expires on ${lastDayText(expires_at)}.` : "The key never expires.";
   };
   const present = key.expires_at ? [key.expired ? "It expired on " : "It expires on ", time(key.expires_at, "whole"), "."] : "It has no expiry.";
   const effect = key.expired ? " With a new date, its old secret works again." : " Its secret stays, so programs need no change.";

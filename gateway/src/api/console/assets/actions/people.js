@@ -10,6 +10,7 @@ import { facts } from "../parts/table.js";
 import { counted } from "../text/amounts.js";
 import { legible, name, sentence } from "../text/names.js";
 import { reasonField } from "./common.js";
+import { ALL_ROUTES } from "./freezes.js";
 
 /** @import { PersonReport } from "../../generated/answers.js" */
 
@@ -122,10 +123,10 @@ export function reinstatePerson(user, freeze) {
   });
   const act = async () => {
     if (!hasNamedKeys) throw new Problem(409, { detail: "wait until this dialog shows the person’s keys" });
-    if (freeze) await send("POST", "freezes/lift", { tenant: freeze.tenant, user, route: freeze.route, reason: reason.read() });
+    if (freeze) await send("POST", "freezes/lift", { tenant: freeze.tenant, user, route: ALL_ROUTES, kind: "person", reason: reason.read() });
     else await send("POST", `${pathOf(user)}/unfreeze`, { reason: reason.read() });
     return `${legible(user)} is reinstated ${where}.`;
   };
-  const about = h("p", {}, "Requests with this name are admitted again", freeze && [" on the route ", name(freeze.route)], ". Deleted keys stay deleted.");
+  const about = h("p", {}, "Requests with this name are admitted again. Deleted keys stay deleted.");
   ask({ title: `Reinstate ${legible(user)} ${where}`, content: [effects, about, reason.element], confirm: "Reinstate person", isGrave: true, act });
 }

@@ -10,10 +10,11 @@ import { ask } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { problemBox } from "../parts/loading.js";
 import { ifOvertaken, tell } from "../plan/publish.js";
+import { counted } from "../text/amounts.js";
 import { whoText } from "../text/names.js";
-import { unitName, unitTitle, withUnit } from "../text/units.js";
+import { parseAmount, unitName, unitTitle, withUnit } from "../text/units.js";
 
-/** @import { Cluster, EditedPlan, Plan, PlanCheck, PlanDiff, Rates, SubjectAmount } from "../../generated/answers.js" */
+/** @import { Cluster, EditedPlan, Plan, PlanCheck, PlanDiff, Rates, SharedRate, SubjectAmount } from "../../generated/answers.js" */
 
 /** @typedef {{ tenant: string, user?: string }} Owner */
 
@@ -24,7 +25,6 @@ import { unitName, unitTitle, withUnit } from "../text/units.js";
  * @property {string} scope
  * @property {string} noun
  * @property {string} about
- * @property {Record<string, string>} [counts] For the limit of tokens.
  */
 
 /**
@@ -54,8 +54,6 @@ const PERSON = {
   scope: "tenant+user",
   noun: "user",
   about: "This slows only this person’s requests in the tenant, also those that already wait. It does not slow a key without a user.",
-  // The largest count of a request's rates applies to all of them. If cached tokens counted here, they would count on the team's rate too.
-  counts: { cached: "0" },
 };
 
 /** @param {Owner} owner */
@@ -116,12 +114,10 @@ async function readRate(plan, owner, unit) {
 }
 
 /**
- * @param {Owner} owner
- * @returns {Promise<RequestCost | undefined>} The highest.
+ * @param {SharedRate[]} rates Those that the owner uses.
+ * @returns {RequestCost | undefined} The highest.
  */
-async function readRequestCost(owner) {
-  /** @type {Rates} */
-  const { rates } = await get("rates", owner);
+function findRequestCost(rates) {
   const countsMore = (/** @type {string} */ limit) => me.plan?.limits.some(({ id, counts_more }) => id === limit && counts_more);
   return rates
     .filter(({ is_quota, subject, ended }) => is_quota && countsMore(subject.limit) && Number(ended) > 0)
@@ -139,7 +135,13 @@ async function readRequestCost(owner) {
  * @param {HTMLInputElement} requests
  */
 function linkRequests(cost, tokens, requests) {
-  const derive = () => (Number(tokens.value) > 0 ? String(Math.max(1, Math.floor(Number(tokens.value) / cost.tokens))) : "");
+  const derive = () => {
+    try {
+      return String(Math.max(1, Math.floor(Number(parseAmount(tokens.value, "tokens")) / cost.tokens)));
+    } catch {
+      return "";
+    }
+  };
   let derived = requests.value;
   tokens.addEventListener("input", () => {
     if (requests.value === derived) requests.value = derived = derive();
@@ -152,25 +154,56 @@ function linkRequests(cost, tokens, requests) {
 }
 
 /**
- * Adds the limits to the plan, and gives the warnings about them.
- * @param {Plan} plan
+ * The plan with the new limits, and the warnings about it.
+ * @param {string} document
  * @param {Kind} kind
  * @param {Rate[]} rates
- * @param {number} waitS
+ * @param {{ waitS: number, countsCached: boolean }} settings
  */
-async function addLimits({ document, etag }, { scope, counts }, rates, waitS) {
+async function draftLimits(document, { scope }, rates, { waitS, countsCached }) {
   for (const { limit, unit } of rates) {
     document = await editLimits(document, [limit], { scope, unit, bucket: { amount: "unlimited", per: "1m" } });
-    if (counts && unit === "tokens") document = await editLimits(document, [limit], { counts });
+    if (!countsCached && unit === "tokens") document = await editLimits(document, [limit], { counts: { cached: "0" } });
     if (waitS > 0) document = await editLimits(document, [limit], { wait_max: `${waitS}s` });
     document = await editLimits(document, [limit, "match"], { route: ROUTES });
   }
   /** @type {PlanCheck} */
   const { warnings } = await send("POST", "plan/check", { document });
-  await followPlan(await send("PUT", "plan", { document }, { "If-Match": etag }));
+  return { document, warnings };
+}
+
+/**
+ * Adds the limits to the plan, and gives the warnings about them.
+ *
+ * The largest count of a request's rates applies to all of them. So a new rate leaves out cached tokens, and raises no other rate's
+ * count. If the other rates count them anyway, it says so too, and the plan's check has nothing to warn of.
+ * @param {Plan} plan
+ * @param {Kind} kind
+ * @param {Rate[]} rates
+ * @param {number} waitS
+ */
+async function addLimits({ document, etag }, kind, rates, waitS) {
+  let draft = await draftLimits(document, kind, rates, { waitS, countsCached: false });
+  if (draft.warnings.length > 0) {
+    const other = await draftLimits(document, kind, rates, { waitS, countsCached: true });
+    if (other.warnings.length < draft.warnings.length) draft = other;
+  }
+  await followPlan(await send("PUT", "plan", { document: draft.document }, { "If-Match": etag }));
   // If setting an amount fails, the next try must not publish again.
   for (const rate of rates) rate.isInPlan = true;
-  return warnings.filter(({ path }) => rates.some(({ limit }) => path === `limits.${limit}`)).map(({ path, problem }) => `${path} ${problem}`);
+  // A warning about two limits stands at only one of them.
+  return draft.warnings.map(({ path, problem }) => `${path} ${problem}`).filter((text) => rates.some(({ limit }) => text.includes(limit)));
+}
+
+/**
+ * All waits of a request share the longest `wait_max` of the limits that have stopped it.
+ * @param {SharedRate[]} others The other limits with a line.
+ */
+function longerWaitText(others) {
+  const [longest] = others.filter(({ wait_max_ms }) => Number(wait_max_ms) > 0).sort((one, other) => Number(other.wait_max_ms) - Number(one.wait_max_ms));
+  const example = longest ? `, such as ${counted(Math.ceil(Number(longest.wait_max_ms) / 1000), "second")} for ${longest.subject.limit}` : "";
+  const status = me.has_models ? " If a provider’s quota is still full then, it gets 503." : "";
+  return `A request that another limit stops too may wait as long as that limit allows${example}.${status}`;
 }
 
 /**
@@ -179,8 +212,13 @@ async function addLimits({ document, etag }, { scope, counts }, rates, waitS) {
  */
 function rateField(owner, { unit, limit, override }) {
   let saved = String(override?.amount ?? "");
-  const box = input(saved, { inputmode: "numeric", pattern: " *([1-9]\\d{0,14})? *", title: "A whole number above 0, such as 60000" });
-  const read = () => box.value.trim();
+  const box = input(saved, { inputmode: "numeric" });
+  const read = () => {
+    if (!box.value.trim()) return "";
+    const amount = parseAmount(box.value, unit);
+    if (amount === 0n) throw new Problem(400, { detail: "a rate must be above 0; to remove it, empty its field" });
+    return String(amount);
+  };
   const burst = override?.burst;
   const hint = burst !== undefined && `The burst stays ${withUnit(burst, unit)}.`;
   /** Gives the gateway's warning, if it has one. */
@@ -202,15 +240,17 @@ function rateField(owner, { unit, limit, override }) {
  * @param {Owner} owner
  * @param {Plan} plan
  * @param {Rate[]} rates
- * @param {RequestCost} [cost]
+ * @param {SharedRate[]} used The rates and quotas that the owner uses.
  */
-function askForRates(title, owner, plan, rates, cost) {
+function askForRates(title, owner, plan, rates, used) {
+  const cost = findRequestCost(used);
   const kind = kindOf(owner);
   const fields = rates.map((rate) => rateField(owner, rate));
   const wait = input(String(WAIT_S_DEFAULT), { type: "number", min: 0, max: WAIT_S_MAX, required: true });
   const missing = () => rates.filter(({ isInPlan }) => !isInPlan);
   const act = async () => {
-    if (!fields.some((one) => one.isChanged())) return "Nothing was changed.";
+    // All fields are read first, so that a wrong one changes nothing.
+    if (fields.filter((one) => one.isChanged()).length === 0) return "Nothing was changed.";
     const hasRate = fields.some((one) => one.read());
     const warnings = hasRate && missing().length > 0 ? await addLimits(plan, kind, missing(), Number(wait.value)) : [];
     for (const one of fields) {
@@ -220,6 +260,7 @@ function askForRates(title, owner, plan, rates, cost) {
     return [`The rate of ${whoText(owner)} is ${hasRate ? "set" : "removed"}.`, ...warnings.map((warning) => `But ${warning}.`)].join(" ");
   };
   const added = missing().map(({ limit }) => limit);
+  const longerWait = longerWaitText(used.filter(({ subject }) => rates.every(({ limit }) => limit !== subject.limit)));
   const content = [
     h("p", { class: "soft" }, kind.about, " Batches do not count. To remove a rate, empty its field."),
     h(
@@ -230,10 +271,10 @@ function askForRates(title, owner, plan, rates, cost) {
     cost && linkRequests(cost, fields[0].box, fields[1].box),
     added.length > 0
       ? [
-          field("Longest wait (seconds)", wait, `A request over the rate waits up to this long, then gets 429. This applies to all ${kind.noun}s with a rate.`),
+          field("Longest wait (seconds)", wait, `A request that only this rate stops waits up to this long, then gets 429. This applies to all ${kind.noun}s with a rate. ${longerWait}`),
           callout("", `This adds ${added.join(" and ")} to the plan. Other ${kind.noun}s stay unlimited.`),
         ]
-      : h("small", {}, "In the plan, ", h("code", {}, "wait_max"), " says how long a request over the rate may wait."),
+      : h("small", {}, "In the plan, ", h("code", {}, "wait_max"), " says how long a request over the rate may wait. ", longerWait),
   ];
   ask({ title, content, confirm: "Save rate", act: () => act().catch(ifOvertaken) });
 }
@@ -268,7 +309,9 @@ export async function setRate(tenant, user) {
     const rates = await Promise.all(UNITS.map((unit) => readRate(plan, owner, unit)));
     const note = rates.some(({ isInPlan }) => !isInPlan) && (await oldRulesNote());
     if (note) return tell(title, note);
-    askForRates(title, owner, plan, rates, await readRequestCost(owner));
+    /** @type {Rates} */
+    const used = await get("rates", owner);
+    askForRates(title, owner, plan, rates, used.rates);
   } catch (error) {
     tell(title, problemBox(error));
   }

@@ -66,8 +66,8 @@ export function reopenTeam(tenant) {
     /** @type {import("../../generated/answers.js").ReopenedTenant} */
     const { changed, freezes_left } = await send("POST", `tenants/${encodeURIComponent(tenant)}/reopen`, { reason: reason.read() });
     const done = `${legible(tenant)} ${changed ? "is open again" : "was not closed"}.`;
-    return Number(freezes_left) > 0 ? `${done} It still has ${counted(freezes_left, "other freeze")}.` : done;
+    return Number(freezes_left) > 0 ? `${done} It still has ${counted(freezes_left, "freeze")}.` : done;
   };
-  const about = h("p", {}, "This lifts the freezes of the close, and no others. The removed keys do not come back, so make new ones.");
+  const about = h("p", {}, "Its freezes stay. The removed keys do not come back, so make new ones.");
   ask({ title: `Reopen ${legible(tenant)}`, content: [about, reason.element], confirm: "Reopen tenant", act });
 }

@@ -144,9 +144,9 @@ const POLL_MS_MAX = 20_000;
  * @param {Query} query
  * @returns {Promise<T>}
  */
-export async function poll(path, query) {
+export async function poll(path, query, deadlineMs = POLL_MS_MAX) {
   try {
-    return await documentOf(call("GET", `../api/admin/${path}${toQuery(query)}`, undefined, {}, AbortSignal.timeout(POLL_MS_MAX)));
+    return await documentOf(call("GET", `../api/admin/${path}${toQuery(query)}`, undefined, {}, AbortSignal.timeout(deadlineMs)));
   } catch (error) {
     throw error instanceof Problem ? error : new Problem(0, { code: "no_answer", detail: "the gateway’s answer is incomplete" });
   }
@@ -217,6 +217,14 @@ export async function allPages(path, query = {}) {
 export function absent(error) {
   if (error instanceof Problem && (error.status === 403 || error.status === 404)) return undefined;
   throw error;
+}
+
+/**
+ * Whether a read has failed for now, so that its answer is unknown. Other problems are an answer themselves, such as "not for you".
+ * @param {unknown} error
+ */
+export function isUnavailable(error) {
+  return error instanceof Problem && (error.status === 0 || error.status === 429 || (error.status >= 500 && error.status !== 501));
 }
 
 /**

@@ -1,9 +1,9 @@
 // The names that people have at the identity provider. A user may be only an id.
 
-import { page } from "./api.js";
+import { isUnavailable, page } from "./api.js";
 import { may, me } from "./session.js";
 
-/** @import { Freeze, Person } from "../../generated/answers.js" */
+/** @import { Person } from "../../generated/answers.js" */
 
 /** So many users fit into one address. */
 const ASKED_MAX = 20;
@@ -20,9 +20,13 @@ let batch;
  * @returns {Promise<Person[]>}
  */
 export async function readPeople(query) {
-  /** @type {import("./api.js").Page<Person> | undefined} */
-  const found = may("listPeople") ? await page("people", query).catch(() => undefined) : undefined;
-  return found?.entries ?? [];
+  if (!may("listPeople")) return [];
+  try {
+    return (await page("people", query)).entries;
+  } catch (error) {
+    if (isUnavailable(error)) throw error;
+    return [];
+  }
 }
 
 /**
@@ -37,13 +41,7 @@ export async function readPeopleNamed(users) {
 }
 
 /**
- * Whether the freeze came with freezing or removing a person. The nodes know their own freezes by this reason too.
- * @param {Freeze} freeze
- */
-export const isOfPerson = ({ user, reason }) => Boolean(user) && reason === "the person is frozen or removed";
-
-/**
- * The users of one view are asked for together.
+ * The users of one view are asked for together. A name only adds to the user, so a failed read gives none.
  * @param {string} user
  */
 export function displayNameOf(user) {
@@ -52,7 +50,7 @@ export function displayNameOf(user) {
     if (!batch || batch.users.length === ASKED_MAX) {
       /** @type {string[]} */
       const users = [];
-      const ask = () => ((batch = undefined), readPeople({ named: users }));
+      const ask = () => ((batch = undefined), readPeople({ named: users }).catch(() => []));
       batch = { users, people: new Promise((go) => setTimeout(go)).then(ask) };
     }
     batch.users.push(user);

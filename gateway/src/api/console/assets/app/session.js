@@ -6,6 +6,8 @@ import { call, documentOf, get, page } from "./api.js";
 /** @import { Me, Who } from "./types.js" */
 
 const [LOOKS_MAX, LOOK_MS] = [20, 150];
+/** The first view waits for this read, also in an outage. */
+const BEGINNING_WAIT_MS_MAX = 4000;
 
 /** @type {Me} */
 export let me;
@@ -17,14 +19,21 @@ let clockAheadMs = 0;
 /** When the usage began that the person can see. 0: long ago, or that is not known. */
 export let beganMs = 0;
 
+/** Whether the latest read of `me` has failed, so that its balances are old. */
+export let isMeOld = false;
+
 /** Asks who the person is, and what they have left. */
 export async function readMe() {
   /** @type {Me} */
-  const answer = await documentOf(call("GET", "../api/me"));
+  const answer = await documentOf(call("GET", "../api/me")).catch((error) => {
+    isMeOld = true;
+    throw error;
+  });
+  isMeOld = false;
   if (answer.name !== me?.name) tenantsLed = undefined;
   me = answer;
   clockAheadMs = Date.parse(me.now) - Date.now();
-  if (!tenantsLed) [tenantsLed, beganMs] = await Promise.all([readTenantsLed(), readBeginning().catch(() => 0)]);
+  if (!tenantsLed) [tenantsLed, beganMs] = await Promise.all([readTenantsLed(), readBeginningInTime()]);
 }
 
 /**
@@ -36,6 +45,11 @@ export async function followPlan({ generation }) {
     await new Promise((done) => setTimeout(done, LOOK_MS));
     await readMe().catch(() => {});
   }
+}
+
+/** @returns {Promise<number>} */
+function readBeginningInTime() {
+  return Promise.race([readBeginning().catch(() => 0), new Promise((done) => setTimeout(done, BEGINNING_WAIT_MS_MAX, 0))]);
 }
 
 async function readBeginning() {

@@ -12,7 +12,7 @@ import { table } from "../parts/table.js";
 import { count, counted, shortCount } from "../text/amounts.js";
 import { name } from "../text/names.js";
 import { duration, time } from "../text/times.js";
-import { readOutages } from "./events.js";
+import { OUTAGE_REPORTED_MS, readOutages } from "./events.js";
 import { fitsRefusals, selection } from "./filters.js";
 import { columnsOf, rangeParameters, rangeQuery, recentRange } from "./range.js";
 
@@ -33,8 +33,7 @@ const OUTAGE_NOTE = "The requests of an outage appear at its end, so a gap comes
 
 /** Answers that are so far apart may have had an outage between them. */
 const SILENCE_MS = 10_000;
-/** A gateway reports an outage up to 10 seconds after its end. */
-const OUTAGE_REPORTED_MS = 15_000;
+const CATCH_UP_PAUSE_MS = 200;
 
 /** @type {Tally | undefined} It outlives its view, so that a click on "Split by" does not read a day's rows again. */
 let latestTally;
@@ -95,7 +94,7 @@ function activityFeed(preset, query) {
     tally.last = answer.last;
     return { range, intervals: [...tally.intervals.values()], rowsLeft: Number(answer.rows_left) };
   };
-  return new Feed(read, ({ rowsLeft }) => rowsLeft > 0);
+  return new Feed(read, (answer) => (answer?.rowsLeft ? CATCH_UP_PAUSE_MS : undefined));
 }
 
 /** @param {Totals["ran"]} durations */
@@ -104,15 +103,19 @@ const meanMs = (durations) => Math.round(durations.sum_ms / Math.max(1, duration
 /** @param {Totals["ran"]} durations */
 const durationsText = (durations) => `mean ${duration(meanMs(durations))} · longest ${duration(durations.longest_ms)}`;
 
-/** @param {Totals[]} totals One for each column. */
-function plotRequests(totals) {
+/**
+ * @param {Totals[]} totals One for each column.
+ * @param {boolean} knowsRefusals
+ */
+function plotRequests(totals, knowsRefusals) {
   const series = [
     { name: me.has_models ? "Succeeded" : "Ended", colour: "series-0", values: totals.map((one) => BigInt(one.requests - one.errors)) },
     { name: "Errors (failed or lost)", colour: "bad", values: totals.map((one) => BigInt(one.errors)) },
     { name: "Refusals", colour: "warn", values: totals.map((one) => BigInt(one.refusals)) },
   ];
   const showsErrors = me.has_models || totals.some((one) => one.errors > 0);
-  return { series: series.filter(({ colour }) => showsErrors || colour !== "bad"), show: count, showShort: shortCount };
+  const shown = series.filter(({ colour }) => (showsErrors || colour !== "bad") && (knowsRefusals || colour !== "warn"));
+  return { series: shown, show: count, showShort: shortCount };
 }
 
 /**
@@ -144,7 +147,7 @@ function outageNote() {
     if (answeredMs < readDueMs) return patch(element, describe(range));
     readDueMs = Infinity;
     load(element, async () => {
-      latestAt = (await readOutages()).at(0)?.at ?? latestAt;
+      latestAt = (await readOutages().catch(() => [])).at(0)?.at ?? latestAt;
       return describe(range);
     });
   };
@@ -225,10 +228,10 @@ export function activityPanel(chosen, filters, by) {
       link("requests", counted(requests, "request")),
       // A middleware reports no status, so "0 errors" would be a guess.
       (me.has_models || errors > 0) && link("requests", counted(errors, "error"), "failed"),
-      fitsRefusals(filters) && link("refusals", counted(refusals, "refusal")),
+      fitsRefusals(filters) ? link("refusals", counted(refusals, "refusal")) : "refusals unknown",
       other_failures > 0 && link("requests", counted(other_failures, "other failed attempt"), "failed-first"),
     ];
-    traffic.update(joined(counts), { columns, ...plotRequests(totals) });
+    traffic.update(joined(counts), { columns, ...plotRequests(totals, fitsRefusals(filters)) });
     outage.update(range);
     const waitsLink = link("requests", `${count(waited.count)} waited`, "waited");
     const waitsText = waited.count > 0 ? joined([waitsLink, durationsText(waited)]) : "No ended request has a recorded wait";

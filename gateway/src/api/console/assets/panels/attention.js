@@ -4,19 +4,21 @@ import { changeGroups } from "../actions/groups.js";
 import { addressOf } from "../app/address.js";
 import { get, page } from "../app/api.js";
 import { may, me, now } from "../app/session.js";
-import { card, empty, items } from "../parts/blocks.js";
+import { card, empty, items, stack } from "../parts/blocks.js";
 import { rowButton } from "../parts/controls.js";
-import { h } from "../parts/dom.js";
+import { h, replace } from "../parts/dom.js";
 import { loaded, problemBox } from "../parts/loading.js";
 import { count, counted } from "../text/amounts.js";
 import { legible, name, sentence, whoLink } from "../text/names.js";
 import { DAY_MS, HOUR_MS, time } from "../text/times.js";
 import { freezeItems } from "./freezes.js";
+import { findNodeProblems } from "./health.js";
 import { lacksPrice, pricesOf, setPriceButton } from "./prices.js";
 
-/** @import { Cluster, ListedTenant, Upstreams, UsageSums, Webhook } from "../../generated/answers.js" */
+/** @import { ListedTenant, Upstreams, UsageSums, Webhook } from "../../generated/answers.js" */
 
 /** @typedef {Parameters<typeof items>[0]} Items */
+/** @typedef {Awaited<ReturnType<typeof readAttention>>} Attention */
 
 const SHOWN_MAX = 4;
 const FREEZES_MAX = 1000;
@@ -59,12 +61,7 @@ async function waiting(path, noun, detail) {
 
 /** @returns {Promise<Items>} */
 async function members() {
-  /** @type {Cluster} */
-  const cluster = await get("cluster");
-  return cluster.members.flatMap(({ id, reachable, last_audit }) => {
-    const problem = !reachable ? "does not answer" : last_audit?.ok === false && "failed its last audit";
-    return problem ? [{ tone: "bad", text: inCluster(`Node ${id} ${problem}`) }] : [];
-  });
+  return findNodeProblems(await get("cluster")).map((problem) => ({ tone: "bad", text: inCluster(problem) }));
 }
 
 /** @returns {Promise<Items>} */
@@ -218,19 +215,30 @@ export async function readAttention() {
     may("listWebhooks") ? webhooks() : [],
   ]);
   const lists = found.map((one) => (one.status === "fulfilled" ? one.value : []));
-  return { nodes: lists[0], providers: lists[1], all: lists.flat(), failed: found.find((one) => one.status === "rejected") };
+  return { providers: lists[1], all: lists.flat(), failed: found.find((one) => one.status === "rejected") };
+}
+
+/** @param {Attention} attention */
+function attentionList({ all, failed }) {
+  if (all.length > 0 || failed) return [failed && problemBox(failed.reason), items(all)];
+  const others = me.has_models ? "missing prices, unclear usage, and providers or nodes" : "unclear usage, and nodes";
+  return empty("Nothing to fix or decide", may("getCluster") ? `Freezes, ${others} that fail appear here.` : "Freezes appear here.");
 }
 
 /**
- * @param {ReturnType<typeof readAttention>} attention
+ * @param {import("../parts/live.js").Feed<Attention>} feed
  * @param {import("../parts/dom.js").Child} note
  */
-export function attentionCard(attention, note) {
+export function attentionCard(feed, note) {
   const content = loaded(async () => {
-    const { all, failed } = await attention;
-    if (all.length > 0 || failed) return [failed && problemBox(failed.reason), items(all)];
-    const others = me.has_models ? "missing prices, unclear usage, and providers or nodes" : "unclear usage, and nodes";
-    return empty("Nothing to fix or decide", may("getCluster") ? `Freezes, ${others} that fail appear here.` : "Freezes appear here.");
+    const list = stack();
+    // The items have buttons, which `patch` cannot take. So the list is replaced, and only if it has changed.
+    feed.watch("What needs a person", (attention) => {
+      const next = stack(attentionList(attention));
+      if (next.textContent !== list.textContent) replace(list, [...next.childNodes]);
+    });
+    await feed.first;
+    return list;
   });
   return card("Needs a person", content, note);
 }

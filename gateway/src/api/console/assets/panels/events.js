@@ -4,8 +4,8 @@ import { addressOf } from "../app/address.js";
 import { page } from "../app/api.js";
 import { may, me, now } from "../app/session.js";
 import { card, empty, items } from "../parts/blocks.js";
-import { h, joined } from "../parts/dom.js";
-import { load, paged } from "../parts/loading.js";
+import { h, joined, patch } from "../parts/dom.js";
+import { paged } from "../parts/loading.js";
 import { counted } from "../text/amounts.js";
 import { capital, escapeControls, name, sentence, whoInTenant, whoLink } from "../text/names.js";
 import { DAY_MS, time } from "../text/times.js";
@@ -15,6 +15,8 @@ import { inMoney, withUnit } from "../text/units.js";
 
 const OUTAGE = "LEDGER_OUTAGE";
 const EXPIRING = "CREDENTIAL_EXPIRING";
+/** A gateway reports an outage up to 10 seconds after its end. */
+export const OUTAGE_REPORTED_MS = 15_000;
 const OUTAGES_SHOWN_MAX = 3;
 /** The gateway goes through all events for each page. */
 const OUTAGE_PAGES_MAX = 3;
@@ -84,24 +86,30 @@ async function searchOutages() {
 
 /**
  * The outages of the last 24 hours, one for each gateway, the newest first. They are of no tenant, so a lead gets none.
- * They only explain other figures, so a failed read gives none too.
  */
 export async function readOutages() {
   if (!may("listEvents") || !may("getCluster")) return [];
-  runningRead ??= searchOutages().catch(() => []).finally(() => (runningRead = undefined));
+  runningRead ??= searchOutages().finally(() => (runningRead = undefined));
   return runningRead;
 }
 
-export function outageNotice() {
-  return load(h("div", { class: "late" }), async () => {
-    const outages = await readOutages();
-    if (outages.length === 0) return null;
-    const shown = outages.slice(0, OUTAGES_SHOWN_MAX).map((outage) => h("small", {}, joined([time(outage.at), outageText(outage)])));
-    const rest = outages.length - shown.length;
-    const links = [
-      h("a", { href: addressOf("refusals", { range: "24h", reason: "outage" }) }, "See who was refused"),
-      rest > 0 && h("a", { href: addressOf("cluster") }, counted(rest, "earlier report")),
-    ];
-    return card("Recent outages", h("div", { class: "warnings" }, shown, h("small", {}, joined(links))));
-  });
+/** @param {Happening[]} outages */
+function outageCard(outages) {
+  const shown = outages.slice(0, OUTAGES_SHOWN_MAX).map((outage) => h("small", {}, joined([time(outage.at), outageText(outage)])));
+  const rest = outages.length - shown.length;
+  const links = [
+    h("a", { href: addressOf("refusals", { range: "24h", reason: "outage" }) }, "See who was refused"),
+    rest > 0 && h("a", { href: addressOf("cluster") }, counted(rest, "earlier report")),
+  ];
+  return card("Recent outages", h("div", { class: "warnings" }, shown, h("small", {}, joined(links))));
+}
+
+/**
+ * The sentence of status tells of a failed read.
+ * @param {import("../parts/live.js").Feed<Happening[]>} feed
+ */
+export function outageNotice(feed) {
+  const element = h("div", { class: "late" });
+  feed.watch("Outages", (outages) => patch(element, outages.length > 0 && outageCard(outages)));
+  return element;
 }

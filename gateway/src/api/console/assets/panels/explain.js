@@ -62,10 +62,11 @@ function bodyOf(values) {
       .map((label) => [label, values[`label:${label}`]])
       .filter(([, value]) => value),
   );
-  const who = values.key ? { key: values.key } : { tenant: values.tenant || undefined, user: values.user || undefined };
   const [prompt, answer] = [Number(values.input), Number(values.output ?? 0)];
   return {
-    ...who,
+    tenant: values.tenant || undefined,
+    user: values.user || undefined,
+    key: values.key || undefined,
     route: values.route,
     model: values.model || undefined,
     labels,
@@ -231,7 +232,7 @@ export function explainCard(parameters) {
   const all = [
     ["tenant", "Tenant", isAsked ? "" : me.tenant],
     ["user", "User", isAsked ? "" : me.user],
-    ["key", "Or a key’s name", ""],
+    ["key", "Key’s name", ""],
     ...size,
     ["route", "Route", usualRoute(), { required: true }],
     ...askedLabels().map((label) => /** @type {[string, string, string]} */ ([`label:${label}`, capital(label), ""])),

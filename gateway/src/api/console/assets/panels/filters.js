@@ -50,10 +50,10 @@ export function narrowed(filters, column, value) {
 }
 
 /**
- * Whether refusals can meet the filters. Their rows have no labels, and nothing of an answer.
+ * Whether refusals can meet the filters. Their rows have no labels, no route, nothing of an answer, and another form of the gateway's name.
  * @param {Filters} filters
  */
-export const fitsRefusals = (filters) => ["label", "where", "status", "upstream"].every((column) => !filters[column]?.length);
+export const fitsRefusals = (filters) => ["label", "where", "status", "upstream", "route", "gateway"].every((column) => !filters[column]?.length);
 
 /**
  * For the API.

@@ -1,34 +1,37 @@
 // Active freezes.
 
-import { unfreeze } from "../actions/freezes.js";
+import { ALL_ROUTES, unfreeze } from "../actions/freezes.js";
 import { reinstatePerson, stopPerson } from "../actions/people.js";
 import { reopenTeam } from "../actions/teams.js";
-import { isOfPerson, readPeopleNamed } from "../app/people.js";
+import { readPeopleNamed } from "../app/people.js";
 import { isOperator, may, mayChange, me } from "../app/session.js";
 import { callout, row } from "../parts/blocks.js";
 import { rowButton } from "../parts/controls.js";
 import { h, joined } from "../parts/dom.js";
-import { name, pairs, whoInTenant, whoText } from "../text/names.js";
+import { name, whoInTenant, whoText } from "../text/names.js";
 import { time } from "../text/times.js";
 
 /** @import { Freeze } from "../app/types.js" */
 /** @import { Person } from "../../generated/answers.js" */
 
-/** Begins the reason of each freeze that a close makes. The gateway knows them by it too. */
-const CLOSED = "closed: ";
+/** @param {Freeze} freeze */
+export const isOfClose = ({ kind }) => kind === "close";
 
 /** @param {Freeze} freeze */
-export const isOfWholeTenant = ({ user, labels, model, region }) => !user && !model && !region && pairs(labels).length === 0;
+const isOfPerson = ({ kind }) => kind === "person";
+
+/**
+ * Names the route of a freeze, unless that says nothing.
+ * @param {string} route
+ */
+export const onRoute = (route) => route !== ALL_ROUTES && me.plan?.routes.length !== 1 && [" on ", name(route)];
 
 /** @param {Freeze} freeze */
-export const isOfClose = (freeze) => isOfWholeTenant(freeze) && Boolean(freeze.reason?.startsWith(CLOSED));
-
-/** @param {Freeze} freeze One of those that the close has made. */
 function closeItem({ tenant, at, actor, reason }) {
   return {
     tone: /** @type {const} */ ("bad"),
     text: [whoInTenant({ tenant }), " is closed"],
-    detail: joined([["Since ", time(at)], actor && ["by ", name(actor)], reason?.slice(CLOSED.length)]),
+    detail: joined([["Since ", time(at)], actor && ["by ", name(actor)], reason]),
     tools: may("reopenTenant") && rowButton("Reopen", whoText({ tenant }), () => reopenTeam(tenant)),
     advice: "Requests are refused until an operator reopens the tenant.",
     isOfLeaver: true,
@@ -55,7 +58,7 @@ function liftButton(freeze, person) {
 function freezeItem(freeze, person) {
   const removal = person?.removed;
   const by = freeze.actor ? ["by ", name(freeze.actor)] : `by the ledger, since a request went far past ${freeze.limit ?? "a limit"}`;
-  const only = [me.plan?.routes.length !== 1 && freeze.route, freeze.model, freeze.region].map((part) => part && [" on ", name(part)]);
+  const only = [onRoute(freeze.route), [freeze.model, freeze.region].map((part) => part && [" on ", name(part)])];
   const mayLift = isOperator() || (mayChange(freeze) && freeze.actor === me.name);
   return {
     tone: /** @type {const} */ ("bad"),
@@ -71,10 +74,7 @@ function freezeItem(freeze, person) {
 /** @param {Freeze[]} freezes */
 export async function freezeItems(freezes) {
   const people = await readPeopleNamed(freezes.map(({ user }) => user));
-  // A close makes a freeze for each route. One item stands for all of them.
-  const closes = new Map(freezes.filter(isOfClose).map((freeze) => [freeze.tenant, freeze]));
-  const shown = freezes.filter((freeze) => !isOfClose(freeze) || closes.get(freeze.tenant) === freeze);
-  return shown.map((freeze) => (isOfClose(freeze) ? closeItem(freeze) : freezeItem(freeze, people.get(freeze.user ?? ""))));
+  return freezes.map((freeze) => (isOfClose(freeze) ? closeItem(freeze) : freezeItem(freeze, people.get(freeze.user ?? ""))));
 }
 
 /** @param {Freeze[]} freezes */

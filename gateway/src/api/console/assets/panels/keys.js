@@ -7,7 +7,8 @@ import { rowButton } from "../parts/controls.js";
 import { h, joined } from "../parts/dom.js";
 import { table } from "../parts/table.js";
 import { legible, name, pairs, sentence, whoLink } from "../text/names.js";
-import { DAY_MS, distance, pastDay, time } from "../text/times.js";
+import { DAY_MS, distance, expiryTime, pastDay, time } from "../text/times.js";
+import { onRoute } from "./freezes.js";
 
 /** @import { Key } from "../app/types.js" */
 
@@ -39,19 +40,24 @@ export function keyEnd(key) {
   if (key.expired) return badge("expired", "bad");
   if (key.stopped) return [badge("stopped", "bad"), h("small", { class: "wraps" }, sentence(key.stopped))];
   if (!key.expires_at) return soft("never");
-  if (Date.parse(key.expires_at) - now() > EXPIRY_NOTICE_MS) return time(key.expires_at);
-  return [badge(distance(key.expires_at), "warn"), h("small", {}, time(key.expires_at))];
+  if (Date.parse(key.expires_at) - now() > EXPIRY_NOTICE_MS) return expiryTime(key.expires_at);
+  return [badge(distance(key.expires_at), "warn"), h("small", {}, expiryTime(key.expires_at))];
 }
 
-/**
- * The usage record may begin after a key's last use, so this never says “never”.
- * @param {Key} key
- */
-export const keyLastUse = ({ last_used }) => (last_used ? pastDay(last_used) : soft("no record"));
+/** @param {Key} key */
+export const keyLastUse = ({ last_used, last_use_unknown }) => (last_used ? pastDay(last_used) : soft(last_use_unknown ? "unknown" : "never"));
+
+/** @param {Key} key */
+export function freezeMark({ freeze }) {
+  if (!freeze) return null;
+  if (freeze.kind === "close") return badge("tenant closed", "bad");
+  return badge(["frozen", onRoute(freeze.route)], "bad");
+}
 
 /** @param {Key} key */
 export const keyTitle = (key) => [
   key.tenant ? whoLink({ tenant: key.tenant, labels: { key: key.id } }, shortName(key)) : name(key.id),
+  key.freeze && [" ", freezeMark(key)],
   h("small", {}, joined([key.tenant === null && key.role, name(key.description), ...pairs(key.labels).map(name)])),
 ];
 

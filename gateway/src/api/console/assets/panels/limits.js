@@ -22,8 +22,17 @@ export const NEAR = 0.8;
 /** @param {Line} line */
 export const isTotal = (line) => line.epoch !== "continuous";
 
-/** @param {Line} line */
-export const isUsedUp = (line) => line.remaining !== null && BigInt(line.remaining) === 0n;
+/**
+ * For figures only. Whether a limit refuses is for the ledger to say.
+ * @param {Line} line
+ */
+const isEmpty = (line) => line.remaining !== null && BigInt(line.remaining) === 0n;
+
+/**
+ * Whether the limit refuses requests because of its amount, and not because of a freeze.
+ * @param {Line} line
+ */
+export const isExhausted = ({ refuses }) => refuses === "spent" || refuses === "held" || refuses === "debt";
 
 /**
  * A forecast has the pace of the whole period so far. That is far too low if all usage began in the middle of it.
@@ -34,15 +43,18 @@ export function forecastOf({ forecast, epoch, reset_at }) {
   return beganMs > from + (until - from) / 10 ? null : forecast;
 }
 
+/** @param {Line} line */
+export const toneOf = (line) => (line.refuses ? "bad" : toneOfAmount(line));
+
 /**
  * A rate or slots recover by themselves, so they are only amber when they are full. `markLines` makes them red while requests wait.
  * @param {Line} line
  * @returns {import("../parts/blocks.js").Tone}
  */
-export function toneOf(line) {
-  if (line.frozen) return "bad";
-  if (!isTotal(line)) return isUsedUp(line) || line.ratio >= NEAR ? "warn" : "";
-  if (isUsedUp(line) || line.tier === "DEGRADED_HEAVY" || line.ratio >= 0.95) return "bad";
+export function toneOfAmount(line) {
+  if (isExhausted(line)) return "bad";
+  if (!isTotal(line)) return isEmpty(line) || line.ratio >= NEAR ? "warn" : "";
+  if (line.tier === "DEGRADED_HEAVY" || line.ratio >= 0.95) return "bad";
   return line.ratio >= NEAR || line.tier === "DEGRADED_LIGHT" || forecastOf(line)?.runs_out_at ? "warn" : "";
 }
 
@@ -67,7 +79,7 @@ export function limitMeter(line) {
   /** @param {Amount} amount */
   const part = (amount) => (line.limit === null ? 0 : Math.min(1, Number(amount) / Math.max(1, Number(line.limit))));
   if (isBucket(line) && !toneOf(line)) return meter("", { used: 0, held: part(line.held), expected: part(line.used) });
-  const [used, held] = [isUsedUp(line) ? 1 - part(line.held) : part(line.used), part(line.held)];
+  const [used, held] = [isEmpty(line) ? 1 - part(line.held) : part(line.used), part(line.held)];
   return meter(toneOf(line), { used, held, expected: part(forecastOf(line)?.at_reset ?? 0) - used - held });
 }
 
@@ -75,16 +87,18 @@ export function limitMeter(line) {
  * What will happen to a limit, in a few words.
  * @param {Line} line
  * @param {boolean} [isShort] Says only the most urgent.
- * @param {boolean} [isClosed] Whether its tenant is closed.
  */
-export function outlook(line, isShort = false, isClosed = false) {
+export function outlook(line, isShort = false) {
   const resets = isTotal(line) && (line.reset_at ? ["resets ", time(line.reset_at)] : "never resets");
   /** @param {Child} text */
   const urgent = (text) => joined([h("b", { class: `toned ${toneOf(line)}` }, text), !isShort && resets]);
-  if (line.frozen) return urgent(isClosed ? "closed" : "frozen");
+  // No reset ends these.
+  if (line.refuses === "closed" || line.refuses === "frozen") return h("b", { class: "toned bad" }, line.refuses);
   if (BigInt(line.debt) > 0n) return urgent(`${withUnit(line.debt, line.unit)} in debt`);
-  const heldText = line.unit === "slots" ? "all in use" : "the rest is held";
-  if (isUsedUp(line)) return urgent(BigInt(line.held) > 0n ? heldText : isBucket(line) ? "empty, and refilling" : "used up");
+  if (line.refuses === "spent") return urgent(isEmpty(line) ? "used up" : "refuses requests");
+  if (line.refuses === "held") return urgent("the rest is held");
+  if (isEmpty(line) && line.unit === "slots") return urgent("all in use");
+  if (isEmpty(line) && isBucket(line)) return urgent(BigInt(line.held) > 0n ? "the rest is held" : "empty, and refilling");
   const { runs_out_at: runsOut, at_reset: expected } = forecastOf(line) ?? {};
   if (runsOut) return urgent(["runs out ", time(runsOut)]);
   if (expected && line.reset_at) return [`about ${shortFigure(expected, line.unit)} by `, time(line.reset_at)];
@@ -175,15 +189,14 @@ function bar(line, title, about, beside, below) {
 /**
  * The limits that apply to one subject, with all that can be done to them.
  * @param {Line[]} lines
- * @param {boolean} [isClosed] Whether their tenant is closed.
  */
-export function limitBars(lines, isClosed = false) {
+export function limitBars(lines) {
   const bars = lines.map((line) => {
     const { unit, remaining } = line;
     const rest = [
-      remaining !== null && !isUsedUp(line) && !isBucket(line) && `${leftText(remaining, unit)} left`,
+      remaining !== null && !isEmpty(line) && !isBucket(line) && `${leftText(remaining, unit)} left`,
       BigInt(line.disputed) > 0n && `${figure(line.disputed, unit)} disputed`,
-      outlook(line, false, isClosed),
+      outlook(line),
     ];
     return bar(line, line.id, name(whoText(line.subject)), tools(line), [h("small", {}, joined(rest)), boosts(line)]);
   });

@@ -62,6 +62,7 @@ async function withStanding(tenant, members) {
   for (let at = 0; at < members.length; at += CALLS_AT_ONCE) {
     const asked = members.slice(at, at + CALLS_AT_ONCE).map(async ({ user, line }) => {
       const standing = await readStanding({ tenant, user });
+      if (standing === "unknown") return { user, line, isUnknown: true };
       // A limit that has refused real requests matters more than that of a key which may be idle.
       const block = standing?.blocks.find(({ refused }) => refused) ?? standing?.blocks.at(0);
       const fullest = standing?.fullest && standing.fullest.ratio > (line?.ratio ?? 0) ? standing.fullest : line;
@@ -98,9 +99,10 @@ export function membersCard(tenant, parameters) {
     const rows = table("Members", await withStanding(tenant, found.slice(0, ROWS_MAX)), [
       {
         title: "User",
-        cell: ({ user, block, isBlocked }) => [
+        cell: ({ user, block, isBlocked, isUnknown }) => [
           whoLink({ tenant, user }),
           block && blockNote(block, isBlocked),
+          isUnknown && h("small", { class: "wraps" }, "Whether they are blocked is unknown."),
         ],
       },
       { title: "Fullest limit", cell: ({ line }) => (line ? limitCell(line) : soft("no limit in use")) },

@@ -8,6 +8,7 @@ import { ask } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { planForm } from "../plan/form.js";
 import { legible } from "../text/names.js";
+import { fromTyped } from "../text/units.js";
 
 /** @import { Model, Models } from "../../generated/answers.js" */
 
@@ -57,7 +58,7 @@ export function setPrice({ model, key, own, priced_as, price, guessed, further }
   const read = () => {
     // A model without an entry of its own gets one, which needs all its prices.
     const typed = boxes.filter(({ box }) => box.value.trim() && !(own && box.value.trim() === box.defaultValue));
-    return { path: ["prices", "models", key], set: Object.fromEntries(typed.map(({ id, box }) => [id, `${box.value.trim()} ${me.currency}`])) };
+    return { path: ["prices", "models", key], set: Object.fromEntries(typed.map(({ id, box }) => [id, fromTyped(box.value, "micros")])) };
   };
   const about = [`In ${me.currency} for a million tokens.`, !known && " Without prices for the cache, such tokens cost as much as other input."];
   const others = own

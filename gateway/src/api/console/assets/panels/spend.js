@@ -17,7 +17,7 @@ import { DAY_MS } from "../text/times.js";
 import { exact, unitTitle, withUnit } from "../text/units.js";
 import { fitsRefusals, hasColumn, narrowed, selection } from "./filters.js";
 import { columnsOf, coveredSince, duringText, rangeParameters, rangeQuery, rangeText } from "./range.js";
-import { SERIES_MAX, grouped, isForeign, plotOf, report, total, wholeReport } from "./sums.js";
+import { grouped, isForeign, needsTenant, plotOf, plotReport, report, total } from "./sums.js";
 
 /** @import { Measure, Sums } from "../app/types.js" */
 /** @import { Filters } from "./filters.js" */
@@ -48,6 +48,8 @@ function spendTiles(lines, range, filters) {
   const days = BigInt(Math.max(1, Math.ceil((Math.min(now(), range.untilMs) - Math.max(range.fromMs, beganMs)) / DAY_MS)));
   /** @type {(view: string, text: string) => Node} */
   const link = (view, text) => h("a", { href: addressOf(view, { ...filters, ...rangeParameters(range) }) }, text);
+  const share = refused > 0n ? `${percent(Number(refused) / Number(refused + requests))} of all: see why` : "";
+  const noRefusal = filters.model?.length ? "Some refusals are recorded without their model" : "No limit has refused";
   return tiles([
     me.currency !== null && {
       title: "Spend",
@@ -60,14 +62,9 @@ function spendTiles(lines, range, filters) {
       figure: exact(tokens, "tokens", shortCount(tokens)),
       note: requests > 0n && `${count((tokens + requests / 2n) / requests)} a request`,
     },
-    fitsRefusals(filters) && {
-      title: "Refused",
-      figure: count(refused),
-      note:
-        refused > 0n
-          ? link("refusals", `${percent(Number(refused) / Number(refused + requests))} of all: see why`)
-          : "No limit has refused",
-    },
+    fitsRefusals(filters)
+      ? { title: "Refused", figure: count(refused), note: refused > 0n ? link("refusals", share) : noRefusal }
+      : { title: "Refused", figure: "Unknown", note: "Refusals are not recorded by these filters" },
   ]);
 }
 
@@ -100,8 +97,9 @@ function leftOut(adjustments = []) {
  * @param {string} title
  */
 function showTable(range, filters, column, title) {
+  const by = needsTenant(filters, column) ? [column, "tenant"] : [column];
   const content = loaded(async () => {
-    const groups = grouped(await report(range, filters, [column], TABLE_ROWS_MAX), column, me.currency ? "micros" : "tokens");
+    const groups = grouped(await report(range, filters, by, TABLE_ROWS_MAX), column, me.currency ? "micros" : "tokens", TABLE_ROWS_MAX);
     /** @type {(title: string, of: Measure) => import("../parts/table.js").Column<(typeof groups)[number]>} */
     const figures = (title, of) => ({ title, kind: "number", cell: ({ lines }) => exact(total(lines, of), of) });
     return table(`Usage by ${title}`, groups, [
@@ -114,7 +112,7 @@ function showTable(range, filters, column, title) {
   });
   const act = async () => {
     const days = rangeQuery(range);
-    await download(`usage-by-${title}-${days.from.slice(0, 10)}.csv`, "usage/report", { ...days, ...selection(filters), by: column, format: "csv" });
+    await download(`usage-by-${title}-${days.from.slice(0, 10)}.csv`, "usage/report", { ...days, ...selection(filters), by: by.join(","), format: "csv" });
     return "The file is saved.";
   };
   ask({
@@ -148,7 +146,7 @@ export function spendPanel({ parameters, range, filters, splits, advice, open })
   const [column, title] = offered.find(([id]) => id === parameters.get("by")) ?? offered[0];
   const plotRange = daysInUse(range);
   const { step } = columnsOf(plotRange);
-  const whole = wholeReport(range, filters, [step, column], SERIES_MAX);
+  const whole = plotReport(range, filters, step, column);
   const lines = whole.then((answer) => answer.lines);
   const leadTo = open ?? ((own) => addressOf("requests", { ...own, ...rangeParameters(range) }));
 
@@ -162,8 +160,9 @@ export function spendPanel({ parameters, range, filters, splits, advice, open })
   });
   const ranked = loaded(async () => {
     const { series } = plotOf(measured, plotRange, await lines, column, measure);
-    const entries = series.map(({ value, name: text, total: own, colour }) => {
-      const label = value ? h("a", { href: leadTo(narrowed(filters, column, value)) }, name(value)) : text;
+    const entries = series.map(({ value, tenant, name: text, total: own, colour }) => {
+      const within = tenant ? narrowed(filters, "tenant", tenant) : filters;
+      const label = value ? h("a", { href: leadTo(narrowed(within, column, value)) }, name(value), tenant && [" in ", name(tenant)]) : text;
       return { name: label, value: own, shown: exact(own, measure), colour };
     });
     return entries.length > 0 ? ranking(entries, sum(entries.map(({ value }) => value))) : empty("Nothing to rank", "Choose other dates.");

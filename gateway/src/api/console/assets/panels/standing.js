@@ -2,7 +2,7 @@
 
 import { raise } from "../actions/amounts.js";
 import { addressOf } from "../app/address.js";
-import { get } from "../app/api.js";
+import { get, isUnavailable } from "../app/api.js";
 import { mayChange, me, now } from "../app/session.js";
 import { callout, row } from "../parts/blocks.js";
 import { rowButton } from "../parts/controls.js";
@@ -12,7 +12,7 @@ import { legible, name, queryOf, sentence } from "../text/names.js";
 import { HOUR_MS, distance, time } from "../text/times.js";
 import { inMoney, isBucket, leftText } from "../text/units.js";
 import { filtersFor, selection } from "./filters.js";
-import { lineText, toneOf } from "./limits.js";
+import { lineText, toneOfAmount } from "./limits.js";
 
 /** @import { Balances, Block, Standing, UsageSums } from "../../generated/answers.js" */
 /** @import { Line, Who } from "../app/types.js" */
@@ -27,15 +27,15 @@ const CAUSES = {
 
 /**
  * @param {Who} who
- * @returns {Promise<Standing | undefined>} `undefined`: there is no answer for this person, or the plan has no route for chats.
+ * @returns {Promise<Standing | "unknown" | undefined>} `undefined`: there is no answer for this person, or the plan has no route for chats.
  */
-export const readStanding = (who) => get("standing", queryOf(who)).catch(() => undefined);
+export const readStanding = (who) => get("standing", queryOf(who)).catch((error) => (isUnavailable(error) ? "unknown" : undefined));
 
-/** The balances of tenants, and of those in them, that are near their end. This needs a scan, so a view reads it once. */
+/** The balances of tenants, and of those in them, that are near their end. This needs a scan. */
 export async function readNearBalances() {
   /** @type {Balances} */
   const { balances } = await get("balances", { most: 200 });
-  const near = balances.filter((line) => line.subject.tenant && toneOf({ ...line, frozen: false }));
+  const near = balances.filter((line) => line.subject.tenant && line.refuses !== "closed" && toneOfAmount(line));
   // A run that has reached its cap stays full until it ends. Such runs must not hide the budgets that people live on.
   return [...near.filter(({ reset_at }) => reset_at), ...near.filter(({ reset_at }) => !reset_at)];
 }
@@ -77,11 +77,12 @@ function endOf({ cause, until, changed_by }) {
 export const raiseButton = (line) => line && mayChange(line.subject) && rowButton("Raise", lineText(line), () => raise(line));
 
 /**
- * @param {Standing | null | undefined} standing
+ * @param {Standing | "unknown" | null | undefined} standing
  * @param {string} title What to say if every request is refused.
  * @param {boolean} [isClosed] Whether the tenant is closed.
  */
 export function blockNotes(standing, title, isClosed = false) {
+  if (standing === "unknown") return callout("warn", "Whether requests are refused now could not be checked.");
   return standing?.blocks.map((block) => {
     const keys = joined(block.keys.map((key) => name(key.replace(me.key_prefix ?? "", ""))), ", ");
     const some = blocksKeys(block) ? [block.keys.length > 1 ? "These keys are blocked: " : "This key is blocked: ", keys] : "Some requests are refused";
@@ -104,5 +105,5 @@ export async function lateRefusals(who) {
   const causes = (sums?.lines ?? []).map(({ by, refused }) => `${counted(refused, "request")} (${by.limit ?? by.reason})`);
   if (causes.length === 0) return null;
   const link = h("a", { href: addressOf("refusals", filters) }, "See the refusals");
-  return callout("warn", h("b", {}, `Refused in the last hour: ${causes.join(", ")}`), h("p", {}, "A small request would pass now. ", link, "."));
+  return callout("warn", h("b", {}, `Refused in the last hour: ${causes.join(", ")}`), h("p", {}, me.standing && "A small request would pass now. ", link, "."));
 }

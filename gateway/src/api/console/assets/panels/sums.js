@@ -14,6 +14,7 @@ import { columnsOf, rangeQuery } from "./range.js";
 
 /** As many as figures.css has colours. The gateway adds up all others, so the answer is small however many there are. */
 export const SERIES_MAX = 6;
+const TENANTS_OF_USERS_MAX = 4 * SERIES_MAX;
 
 /**
  * @param {Range} range
@@ -22,13 +23,35 @@ export const SERIES_MAX = 6;
  * @param {number} [most] Only so many values of the first column that is no time.
  * @returns {Promise<{ lines: Sums[], adjustments?: Sums[] }>}
  */
-export function wholeReport(range, filters, by, most) {
+function wholeReport(range, filters, by, most) {
   return get("usage/report", { ...rangeQuery(range), ...selection(filters), by: by.join(",") || null, most });
 }
 
 /** @param {Parameters<typeof wholeReport>} asked */
 export async function report(...asked) {
   return (await wholeReport(...asked)).lines;
+}
+
+/**
+ * Users of two tenants may have the same name, and are still two people.
+ * @param {Filters} filters
+ * @param {string} column
+ */
+export const needsTenant = (filters, column) => column === "user" && filters.tenant?.length !== 1;
+
+/**
+ * The lines of a plot. The gateway cuts a report to its largest values only in one column, so users get their tenants from a second one.
+ * @param {Range} range
+ * @param {Filters} filters
+ * @param {string} step
+ * @param {string} column
+ */
+export async function plotReport(range, filters, step, column) {
+  const whole = await wholeReport(range, filters, [step, column], SERIES_MAX);
+  const users = [...new Set(whole.lines.flatMap(({ by, rest }) => (!rest && by.user) || []))];
+  if (!needsTenant(filters, column) || users.length === 0) return whole;
+  const byTenant = await report(range, { ...filters, user: users }, [step, "tenant", "user"], TENANTS_OF_USERS_MAX);
+  return { ...whole, lines: [...whole.lines.filter(({ by, rest }) => rest || !by.user), ...byTenant] };
 }
 
 /**
@@ -52,28 +75,33 @@ export function total(lines, measure) {
 const isOutageMark = (limit) => limit === "outage" && !me.plan?.limits.some(({ id }) => id === limit);
 
 /**
- * The lines of each value of a column, the largest first. Those of the values that the gateway has added up come last.
- * @param {Sums[]} lines
+ * The lines of each value of a column, the largest first. Those of the values that are added up come last.
+ * @param {Sums[]} lines A user's lines stay apart by tenant, if they have one.
  * @param {string} column
  * @param {Measure} measure
+ * @param {number} [most] Values beyond so many are added up too.
  */
-export function grouped(lines, column, measure) {
-  /** @type {Map<string | null | undefined, Sums[]>} */
-  const groups = new Map();
-  for (const line of lines) {
-    const value = line.rest ? undefined : (line.by[column] ?? null);
-    const group = groups.get(value);
-    if (group) group.push(line);
-    else groups.set(value, [line]);
-  }
+export function grouped(lines, column, measure, most = Infinity) {
+  /** @param {Sums} line */
+  const tenantOf = ({ by }) => (column === "user" && by.user && by.tenant) || undefined;
+  const named = Map.groupBy(
+    lines.filter(({ rest }) => !rest),
+    (line) => JSON.stringify([line.by[column], tenantOf(line)]),
+  );
   const noLimit = me.has_models ? "a freeze, or no price" : "a freeze";
   const none = column === "limit" ? noLimit : `no ${column.replace("label:", "")}`;
-  const all = [...groups].map(([value, own]) => {
+  /** @type {{ value: string | null | undefined, tenant?: string, name: string, lines: Sums[], total: bigint }[]} */
+  const all = [...named.values()].map((own) => {
+    const value = own[0].by[column] ?? null;
+    const tenant = tenantOf(own[0]);
     const isOutage = column === "limit" && isOutageMark(value);
-    const name = value === undefined ? "all others" : value === null ? none : isOutage ? "an outage (no limit)" : legible(value);
-    return { value, name, lines: own, total: total(own, measure) };
+    const name = value === null ? none : isOutage ? "an outage (no limit)" : legible(value);
+    return { value, tenant, name: tenant ? `${name} in ${legible(tenant)}` : name, lines: own, total: total(own, measure) };
   });
-  return all.sort((one, other) => Number(one.value === undefined) - Number(other.value === undefined) || Number(other.total - one.total));
+  all.sort((one, other) => Number(other.total - one.total));
+  const others = [...lines.filter(({ rest }) => rest), ...all.splice(most).flatMap((group) => group.lines)];
+  if (others.length > 0) all.push({ value: undefined, name: "all others", lines: others, total: total(others, measure) });
+  return all;
 }
 
 /**
@@ -86,7 +114,7 @@ export function grouped(lines, column, measure) {
 export function plotOf(name, range, lines, column, measure) {
   const { step, keyLength, columns } = columnsOf(range);
   const places = new Map(columns.map(({ key }, at) => [key, at]));
-  const groups = grouped(lines, column, measure).filter((group) => group.total !== 0n);
+  const groups = grouped(lines, column, measure, column === "user" ? SERIES_MAX : Infinity).filter((group) => group.total !== 0n);
   const series = groups.map((group, at) => {
     const values = columns.map(() => 0n);
     for (const line of group.lines) {

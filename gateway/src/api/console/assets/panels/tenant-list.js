@@ -2,13 +2,13 @@
 
 import { addressOf } from "../app/address.js";
 import { get } from "../app/api.js";
-import { badge, empty, row } from "../parts/blocks.js";
+import { badge, callout, empty, row } from "../parts/blocks.js";
 import { h } from "../parts/dom.js";
 import { paged } from "../parts/loading.js";
 import { table } from "../parts/table.js";
 import { count, counted } from "../text/amounts.js";
 import { name, partsOf, whoLink } from "../text/names.js";
-import { isUsedUp, limitCell, outlook, toneOf } from "./limits.js";
+import { isExhausted, limitCell, outlook, toneOfAmount } from "./limits.js";
 import { readNearBalances } from "./standing.js";
 
 /** @import { ListedTenant, Rates } from "../../generated/answers.js" */
@@ -21,25 +21,27 @@ export function groupLinks(labels) {
   return Object.entries(labels).map(link);
 }
 
-/** What the marks are made of. The list is of use without them, so a failure leaves them out. */
+/** What the marks are made of. The list is of use without them, so a failure is only noted. */
 export async function readPressure() {
-  /** @type {Promise<Pick<Rates, "rates">>} */
-  const lines = get("rates").catch(() => ({ rates: [] }));
-  const near = await readNearBalances().catch(() => []);
-  return { rates: (await lines).rates, near: near.filter(({ subject }) => partsOf(subject).length === 1) };
+  /** @type {Promise<Rates | undefined>} */
+  const reading = get("rates").catch(() => undefined);
+  const [lines, near] = await Promise.all([reading, readNearBalances().catch(() => undefined)]);
+  const ofTenants = near?.filter(({ subject }) => partsOf(subject).length === 1);
+  return { rates: lines?.rates ?? [], near: ofTenants ?? [], isPartial: !lines || !near };
 }
 
 /**
  * @param {ListedTenant} listed
  * @param {Awaited<ReturnType<typeof readPressure>>} pressure
  */
-function marksOf({ tenant, main }, { rates, near }) {
+function marksOf({ tenant, closed, main }, { rates, near }) {
+  if (closed) return badge("closed", "bad");
   // A request can stand in several lines, so their counts cannot be added.
   const waits = rates.some(({ tenants, users }) => [...tenants, ...users].some((part) => part.tenant === tenant && Number(part.waiting) > 0));
   const own = [...near.filter(({ subject }) => subject.tenant === tenant), ...(main ? [main] : [])];
-  const tones = own.map((line) => toneOf({ ...line, frozen: false }));
+  const tones = own.map(toneOfAmount);
   const tone = tones.includes("bad") ? "bad" : tones.find(Boolean);
-  return [waits && badge("requests wait", "bad"), tone && badge(own.some(isUsedUp) ? "at a limit" : "near a limit", tone)];
+  return [waits && badge("requests wait", "bad"), tone && badge(own.some(isExhausted) ? "at a limit" : "near a limit", tone)];
 }
 
 /**
@@ -61,7 +63,8 @@ export function tenantList(query, pending = readPressure()) {
       { title: "Fullest limit", cell: ({ main }) => limitCell(main) },
       { title: "Outlook", kind: "number minor", cell: ({ main }) => main && h("small", {}, outlook(main)) },
     ]);
-    return [rows, h("small", { role: "status" }, entries.length < total && `${count(entries.length)} of `, counted(total, "tenant"))];
+    const unknown = pressure.isPartial && callout("warn", "Which tenants wait or are near a limit could not be read, so marks may be missing.");
+    return [unknown, rows, h("small", { role: "status" }, entries.length < total && `${count(entries.length)} of `, counted(total, "tenant"))];
   };
   return paged("tenants", query, show);
 }

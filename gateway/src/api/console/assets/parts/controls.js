@@ -1,5 +1,6 @@
 // Buttons and fields. Each has a name that a screen reader says.
 
+import { unambiguous } from "../text/amounts.js";
 import { h, newId } from "./dom.js";
 import { icon } from "./icons.js";
 
@@ -45,9 +46,9 @@ export function input(value = "", attributes = {}) {
   return h("input", { value, autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...attributes });
 }
 
-/** A comma means different things in different countries, so it is refused. */
+/** Read it with `fromTyped`. It has no `inputmode`, since the keypad of many countries has no point. */
 export function moneyInput(value = "", required = false) {
-  return input(value, { required, inputmode: "decimal", pattern: " *\\d+(\\.\\d{1,6})? *", title: "A plain number, such as 1500 or 2.50" });
+  return input(unambiguous(value), { required });
 }
 
 /**

@@ -51,13 +51,30 @@ export function openDialog(title, content, isWide = false) {
 }
 
 /**
+ * Shows a secret that nobody can show again. Only the button closes the dialog.
+ * @param {string} title
+ * @param {Child} content
+ * @param {boolean} [isWide]
+ */
+export function showOnce(title, content, isWide) {
+  const finish = () => {
+    release();
+    dialog.close();
+    refresh();
+  };
+  const dialog = openDialog(title, () => [content, h("div", { class: "row end" }, button("Done", finish, { class: "primary" }))], isWide);
+  const release = keepOpen(dialog);
+}
+
+/**
  * @typedef {object} Question
  * @property {string} title
  * @property {Child} content
  * @property {string} confirm The text of the button.
  * @property {boolean} [isGrave] The change stops somebody's requests, or cannot be undone.
  * @property {boolean} [isWide]
- * @property {() => string | false} [doubt] Whom the change would block, as it is typed now. The person then has to confirm once more.
+ * @property {() => string | false | Promise<string | false>} [doubt] A warning about the change as it is typed now. The person then has
+ *   to confirm once more.
  * @property {() => Promise<string | (() => void)>} act Gives what to tell the person, or what comes after the dialog.
  */
 
@@ -68,18 +85,24 @@ export function openDialog(title, content, isWide = false) {
 export function ask({ title, content, confirm, isGrave, isWide, doubt, act }) {
   const said = h("div", { role: "alert", hidden: true });
   const yes = h("button", { type: "submit", class: isGrave ? "primary bad" : "primary" }, confirm);
-  let confirmed = "";
-  /** @param {() => void} close */
-  const submit = async (close) => {
+  let edits = 0;
+  /**
+   * @param {() => void} close
+   * @param {number} [confirmedEdits] The state of the form whose warning the person has accepted.
+   */
+  const submit = async (close, confirmedEdits) => {
     if (yes.ariaDisabled) return;
-    const warning = doubt?.();
-    if (warning && warning !== confirmed) {
-      const anyway = button("Change anyway", () => ((confirmed = warning), yes.click()), { class: "bad" });
-      said.hidden = false;
-      return replace(said, callout("warn", h("b", {}, warning), h("div", { class: "row" }, anyway)));
-    }
     yes.ariaDisabled = "true";
     try {
+      const checkedEdits = edits;
+      const warning = confirmedEdits !== edits && (await doubt?.());
+      // The person has cancelled, or typed on, while the change was checked.
+      if (!said.isConnected || edits !== checkedEdits) return;
+      if (warning) {
+        const anyway = button("Change anyway", () => submit(close, checkedEdits), { class: "bad" });
+        said.hidden = false;
+        return replace(said, callout("warn", h("b", {}, warning), h("div", { class: "row" }, anyway)));
+      }
       const next = await act();
       close();
       if (typeof next !== "string") return next();
@@ -98,7 +121,10 @@ export function ask({ title, content, confirm, isGrave, isWide, doubt, act }) {
   /** @param {() => void} close */
   const body = (close) =>
     form({ class: "stack" }, () => submit(close), content, said, h("div", { class: "row end" }, button("Cancel", close), yes));
-  openDialog(title, body, isWide);
+  openDialog(title, body, isWide).addEventListener("input", () => {
+    edits++;
+    if (said.querySelector(".warn")) said.hidden = true;
+  });
 }
 
 /**

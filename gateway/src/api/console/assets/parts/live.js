@@ -10,7 +10,10 @@ import { load } from "./loading.js";
 
 /** A pause begins after the answer, so a slow cluster is asked less often. */
 const PAUSE_MS = 5000;
-const CATCH_UP_PAUSE_MS = 200;
+/** For a source that needs a scan. */
+const SLOW_PAUSE_MS = 60_000;
+/** An answer is old if the next one is overdue by its pause, and by at least this time. */
+const OVERDUE_MS = 7000;
 
 let currentView = new AbortController();
 
@@ -27,43 +30,90 @@ export function stopFeeds() {
 export class Feed {
   #signal = currentView.signal;
   #read;
-  #isPartial;
+  #choosePauseMs;
   #firstRead;
-  /** @type {{ value: T, at: string } | undefined} */
+  /** @type {{ value: T, at: string, oldFromMs: number } | undefined} */
   #latest;
   /** @type {string | undefined} */
   #failure;
   /** @type {(() => void)[]} */
   #listeners = [];
+  /** @type {{ timer: number, dueMs: number } | undefined} The pause that runs now. */
+  #pause;
+  #nextPauseMsMax = Infinity;
 
   /**
    * @param {() => Promise<T>} read
-   * @param {(value: T) => boolean} [isPartial] Whether more can be read at once.
+   * @param {(value: T | undefined) => number | undefined} [choosePauseMs] It gets `undefined` after a failure.
    */
-  constructor(read, isPartial = () => false) {
+  constructor(read, choosePauseMs = () => PAUSE_MS) {
     this.#read = read;
-    this.#isPartial = isPartial;
-    this.#firstRead = this.#update();
+    this.#choosePauseMs = choosePauseMs;
+    /** The first answer, for the parts that do not update themselves. */
+    this.first = read();
+    this.#firstRead = this.#update(this.first);
   }
 
-  async #update() {
-    let pauseMs = PAUSE_MS;
+  /** The latest answer, unless it is old or a later read has failed. */
+  get current() {
+    return this.#latest && !this.#failure && now() < this.#latest.oldFromMs ? this.#latest.value : undefined;
+  }
+
+  get hasFailed() {
+    return this.#failure !== undefined;
+  }
+
+  /** When the latest answer came. 0 before the first. */
+  get readAtMs() {
+    return this.#latest ? Date.parse(this.#latest.at) : 0;
+  }
+
+  /**
+   * Shortens the pause that runs now, or else the next one.
+   * @param {number} ms
+   */
+  readWithin(ms) {
+    if (!this.#pause) {
+      this.#nextPauseMsMax = Math.min(this.#nextPauseMsMax, ms);
+    } else if (now() + ms < this.#pause.dueMs) {
+      clearTimeout(this.#pause.timer);
+      this.#startPause(ms);
+    }
+  }
+
+  /** @param {() => void} listener Hears of each answer and each failure. */
+  subscribe(listener) {
+    this.#listeners.push(listener);
+  }
+
+  /** @param {Promise<T>} reading */
+  async #update(reading) {
+    let pauseMs;
     try {
-      this.#latest = { value: await this.#read(), at: new Date(now()).toISOString() };
+      const value = await reading;
+      pauseMs = this.#choosePauseMs(value) ?? PAUSE_MS;
+      this.#latest = { value, at: new Date(now()).toISOString(), oldFromMs: now() + pauseMs + Math.max(pauseMs, OVERDUE_MS) };
       this.#failure = undefined;
-      if (this.#isPartial(this.#latest.value)) pauseMs = CATCH_UP_PAUSE_MS;
     } catch (error) {
       if (!(error instanceof Problem)) reportError(error);
+      pauseMs = this.#choosePauseMs(undefined) ?? PAUSE_MS;
       this.#failure = error instanceof Problem ? error.message : "the console cannot read the answer";
     }
-    setTimeout(() => this.#updateWhenVisible(), pauseMs);
+    this.#startPause(Math.min(pauseMs, this.#nextPauseMsMax));
+    this.#nextPauseMsMax = Infinity;
     for (const listener of this.#listeners) listener();
   }
 
+  /** @param {number} ms */
+  #startPause(ms) {
+    this.#pause = { timer: window.setTimeout(() => this.#updateWhenVisible(), ms), dueMs: now() + ms };
+  }
+
   #updateWhenVisible() {
+    this.#pause = undefined;
     if (this.#signal.aborted) return;
     if (document.hidden) document.addEventListener("visibilitychange", () => this.#updateWhenVisible(), { once: true, signal: this.#signal });
-    else void this.#update();
+    else void this.#update(this.#read());
   }
 
   /**
@@ -79,7 +129,7 @@ export class Feed {
     };
     return load(status, async () => {
       await this.#firstRead;
-      this.#listeners.push(listener);
+      this.subscribe(listener);
       if (this.#latest) show(this.#latest.value);
       return this.#describeFailure(what);
     });
@@ -91,4 +141,22 @@ export class Feed {
     const title = this.#latest ? [`${what} could not be updated since `, time(this.#latest.at, "second"), "."] : `${what} could not be read.`;
     return callout("warn", h("b", {}, title), h("span", {}, sentence(this.#failure), " The console keeps trying."));
   }
+}
+
+/**
+ * A feed of a source that is too costly to read every few seconds.
+ * @template T
+ * @param {() => Promise<T>} read
+ */
+export const slowFeed = (read) => new Feed(read, () => SLOW_PAUSE_MS);
+
+/**
+ * Calls `show` now, after each read of a feed, and when the tab comes back, since the answers may be old by then.
+ * @param {Pick<Feed<unknown>, "subscribe">[]} feeds
+ * @param {() => void} show
+ */
+export function follow(feeds, show) {
+  for (const feed of feeds) feed.subscribe(show);
+  document.addEventListener("visibilitychange", show, { signal: currentView.signal });
+  show();
 }

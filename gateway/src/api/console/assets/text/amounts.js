@@ -9,7 +9,8 @@ const MILLION = 1_000_000n;
 const CENT = 10_000n;
 /** Below this, a cent is too coarse: a request often costs less than one. */
 const SMALL = 10n * CENT;
-const WHOLE = new Intl.NumberFormat(LOCALE);
+/** A point always begins the fraction here, so it must not also part the thousands. */
+const WHOLE = new Intl.NumberFormat((1e6).toLocaleString(LOCALE).includes(".") ? "en-GB" : LOCALE);
 const SHORT = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
 
 /** @param {Amount} amount */
@@ -44,16 +45,24 @@ export function decimal(micros) {
 const signs = new Map();
 
 /**
+ * Such as `$`. A currency without a sign has its name.
+ * @param {string} currency
+ */
+export function currencySign(currency) {
+  if (!signs.has(currency)) {
+    const parts = /^[A-Z]{3}$/.test(currency) ? new Intl.NumberFormat("en-US", { style: "currency", currency }).formatToParts(0) : [];
+    signs.set(currency, parts.find(({ type }) => type === "currency")?.value ?? currency);
+  }
+  return signs.get(currency) ?? currency;
+}
+
+/**
  * @param {string} figure
  * @param {string | null | undefined} currency
  */
 function inCurrency(figure, currency) {
   if (!currency) return figure;
-  if (!signs.has(currency)) {
-    const parts = /^[A-Z]{3}$/.test(currency) ? new Intl.NumberFormat("en-US", { style: "currency", currency }).formatToParts(0) : [];
-    signs.set(currency, parts.find(({ type }) => type === "currency")?.value ?? currency);
-  }
-  const sign = signs.get(currency);
+  const sign = currencySign(currency);
   return sign === currency ? `${figure}\u00a0${currency}` : figure.replace(/^-?/, (minus) => minus + sign);
 }
 
@@ -138,3 +147,68 @@ export function percent(part) {
   if (part > 0 && part < 0.01) return "<1%";
   return `${part < 1 ? Math.min(99, Math.round(100 * part)) : Math.round(100 * part)}%`;
 }
+
+/** Whether the person may be used to `1.000,50`. */
+const KNOWS_DECIMAL_COMMA = globalThis.navigator?.languages?.some(hasDecimalComma) ?? false;
+
+/** @param {string} language */
+function hasDecimalComma(language) {
+  try {
+    return (0.5).toLocaleString(language).includes(",");
+  } catch {
+    // A browser may name a language that is not well-formed, such as `en-US@posix`.
+    return false;
+  }
+}
+
+/** Digits, or groups of them. The English of India has groups of two before the last one. */
+const TYPED_NUMBER = /^(\d*|[1-9]\d{0,2}([,_'’\s])(?:\d{3}\2)*\d{3}|[1-9]\d?,(?:\d\d,)+\d{3})(?:\.(\d+))?\s?([kKMB]?)$/;
+/** A thousand times more in one country than in another. */
+const ONE_SEPARATOR = /^([1-9]\d{0,2})([.,])(\d{3})$/;
+/** @type {Record<string, number>} */
+const SUFFIX_ZEROS = { "": 0, k: 3, K: 3, M: 6, B: 9 };
+
+/**
+ * @param {string} text
+ * @param {string[]} names
+ */
+function withoutUnit(text, names) {
+  for (const name of names) {
+    if (text.slice(0, name.length).toLowerCase() === name.toLowerCase()) return text.slice(name.length).trim();
+    if (text.slice(-name.length).toLowerCase() === name.toLowerCase()) return text.slice(0, -name.length).trim();
+  }
+  return text;
+}
+
+/**
+ * Reads a number as a person types it or the console prints it. What could mean two amounts is refused.
+ * @param {string} text
+ * @param {{ names: string[], isMoney: boolean }} unit One of its names may stand before or after the number. Only money has a fraction.
+ * @returns {{ digits: string, problem?: undefined } | { problem: string }} `digits` are plain, such as `1500.25`.
+ */
+export function parseNumber(text, { names, isMoney }, knowsDecimalComma = KNOWS_DECIMAL_COMMA) {
+  const typed = text.trim();
+  const number = withoutUnit(typed, names);
+  const [, before, separator, after] = ONE_SEPARATOR.exec(number) ?? [];
+  // The console prints `$1,250`, which no country with a decimal comma does. And a fraction needs no third place that is zero.
+  const isUnclear = separator === "," ? knowsDecimalComma && !names.some((name) => typed === name + number) : knowsDecimalComma || after?.endsWith("0");
+  if (isMoney && separator && isUnclear) {
+    const fraction = after.endsWith("0") ? after.slice(0, 2) : `${after}0`;
+    return { problem: `“${typed}” can mean two amounts; write ${before}${after} or ${before}.${fraction}` };
+  }
+  const [, grouped = "", , places = "", suffix = ""] = TYPED_NUMBER.exec(number) ?? [];
+  const zeros = SUFFIX_ZEROS[suffix];
+  const whole = grouped.replace(/\D/g, "") + places.slice(0, zeros).padEnd(zeros, "0");
+  const fraction = places.slice(zeros);
+  if (!(grouped || places) || (fraction && !isMoney)) {
+    return { problem: `“${typed}” is not ${isMoney ? `an amount in ${names[0]}, such as 1500 or 2.50` : "a whole number, such as 1500"}` };
+  }
+  if (fraction.length > 6) return { problem: `“${typed}” has more than 6 digits after the point` };
+  return { digits: `${BigInt(whole)}${fraction && `.${fraction}`}` };
+}
+
+/**
+ * A decimal number for a field. A fourth place keeps its point from looking like one between thousands.
+ * @param {string} digits
+ */
+export const unambiguous = (digits) => (ONE_SEPARATOR.test(digits) ? `${digits}0` : digits);

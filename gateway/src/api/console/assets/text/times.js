@@ -50,6 +50,30 @@ export const dateText = (instant) => FORMATS.year.format(Date.parse(instant));
 export const localDay = (ms) => new Date(ms - new Date(ms).getTimezoneOffset() * MINUTE_MS).toISOString().slice(0, 10);
 
 /**
+ * The last day of something that expires, as a field for dates has it. A file or a command names that day in UTC, so it ends at a
+ * midnight of UTC. In the east, that instant has the next day's date.
+ * @param {string} expiry
+ */
+export function lastDay(expiry) {
+  const endMs = Date.parse(expiry);
+  return endMs % DAY_MS === 0 ? new Date(endMs - 1).toISOString().slice(0, 10) : localDay(endMs - 1);
+}
+
+/** @param {string} expiry */
+export const lastDayText = (expiry) => dateText(`${lastDay(expiry)}T12:00`);
+
+/**
+ * The last day, or the exact time if that is near.
+ * @param {string} expiry
+ */
+export function expiryTime(expiry) {
+  const endMs = Date.parse(expiry);
+  if (endMs - now() < 2 * DAY_MS) return time(expiry);
+  const format = endMs - now() < 180 * DAY_MS ? FORMATS.day : FORMATS.year;
+  return h("time", { datetime: expiry, title: `Until ${FORMATS.whole.format(endMs)}` }, format.format(Date.parse(`${lastDay(expiry)}T12:00`)));
+}
+
+/**
  * Such as `in 5 days` or `2 hours ago`.
  * @param {string} instant
  */

@@ -1,9 +1,10 @@
 // Amounts in the unit of a limit, with money in the plan's currency.
 
+import { Problem } from "../app/api.js";
 import { me } from "../app/session.js";
 import { h } from "../parts/dom.js";
 import { sumFigure } from "../parts/money.js";
-import { count, counted, decimal, exactMoney, money, shortCount, shortMoney, spendable } from "./amounts.js";
+import { count, counted, currencySign, decimal, exactMoney, money, parseNumber, shortCount, shortMoney, spendable, unambiguous } from "./amounts.js";
 import { capital } from "./names.js";
 
 /** @import { Amount } from "../app/types.js" */
@@ -80,27 +81,57 @@ export const unitTitle = (unit) => capital(unitName(unit));
  */
 export function toTyped(amount, unit) {
   if (amount === null) return "unlimited";
-  return unit === "micros" && me.currency ? decimal(amount).replace(/\.00$/, "") : String(amount);
+  return unit === "micros" && me.currency ? unambiguous(decimal(amount).replace(/\.00$/, "")) : String(amount);
 }
 
 /**
- * What a person has typed, as the API takes it. The gateway reads the digits, and says what is wrong with them.
  * @param {string} text
  * @param {string} unit
+ * @throws {Problem} If the text is not clearly one amount.
+ */
+function readDigits(text, unit) {
+  const name = unitName(unit);
+  const isMoney = unit === "micros" && Boolean(me.currency);
+  const parsed = parseNumber(text, { names: [name, isMoney ? currencySign(name) : name.replace(/(?<=.)s$/, "")], isMoney });
+  if (parsed.problem !== undefined) throw new Problem(400, { detail: parsed.problem });
+  return parsed.digits;
+}
+
+/**
+ * What a person has typed, as the API takes it. An empty text stays empty.
+ * @param {string} text
+ * @param {string} unit
+ * @throws {Problem} If the text is not clearly one amount.
  */
 export function fromTyped(text, unit) {
-  const typed = text.trim();
-  return unit === "micros" && me.currency && /[\d.]$/.test(typed) ? `${typed} ${me.currency}` : typed;
+  if (/^\s*(unlimited)?\s*$/i.test(text)) return text.trim().toLowerCase();
+  const digits = readDigits(text, unit);
+  return unit === "micros" && me.currency ? `${digits} ${me.currency}` : digits;
 }
 
 /**
- * About how much a person has typed, in the unit's smallest parts. Only for warnings.
+ * What a person has typed, in the unit's smallest parts.
  * @param {string} text
  * @param {string} unit
+ * @throws {Problem} If the text is not clearly one amount.
  */
-export function numberTyped(text, unit) {
-  const digits = /^[\d_]+(\.\d*)?(?= *[A-Z]{3}$|$)/.exec(text.trim())?.[0].replaceAll("_", "");
-  return Number(digits) * (unit === "micros" && me.currency ? 1e6 : 1);
+export function parseAmount(text, unit) {
+  const [whole, fraction = ""] = readDigits(text, unit).split(".");
+  return BigInt(unit === "micros" && me.currency ? whole + fraction.padEnd(6, "0") : whole);
+}
+
+/**
+ * Such as `$1.25 and 300 tokens`. Money has all its digits.
+ * @param {Partial<Record<string, Amount>>} amounts By unit.
+ * @param {string | null} [currency]
+ */
+export function listAmounts(amounts, currency = me.currency) {
+  const texts = ["micros", "tokens", "requests"].flatMap((unit) => {
+    const amount = BigInt(amounts[unit] ?? 0);
+    if (amount === 0n) return [];
+    return unit === "micros" ? exactMoney(amount, currency) : withUnit(amount, unit);
+  });
+  return new Intl.ListFormat("en-GB").format(texts);
 }
 
 /**

@@ -6,7 +6,7 @@ import { may, me } from "../app/session.js";
 import { eventsCard } from "../panels/events.js";
 import { badge, card, empty, heading, notify, row, soft } from "../parts/blocks.js";
 import { button, field, inline, input, rowButton, select } from "../parts/controls.js";
-import { ask, openDialog } from "../parts/dialog.js";
+import { ask, showOnce } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
 import { snippet } from "../parts/snippet.js";
@@ -27,28 +27,34 @@ async function readWebhook() {
   return entries.at(0);
 }
 
-function setWebhook() {
-  const url = input("", { required: true, type: "url" });
-  const format = select([
-    ["slack", "Messages for Slack, or a chat like it"],
-    ["text", "Plain text for Google Chat, or a chat like it"],
-    ["json", "All events as signed JSON, for a program"],
-  ]);
+/** @type {[string, string][]} */
+const FORMATS = [
+  ["slack", "Messages for Slack, or a chat like it"],
+  ["text", "Plain text for Google Chat, or a chat like it"],
+  ["standard", "All events as signed JSON, for a program"],
+];
+
+/** @param {Webhook} [present] */
+function setWebhook(present) {
+  const isSigned = present?.format === "standard";
+  // The URL of a chat is a secret, so the API shows only its host.
+  const url = input(isSigned ? present.url : "", { required: true, type: "url" });
+  const format = select(FORMATS, present?.format);
   url.addEventListener("input", () => {
     if (url.value.split("/")[2] === "chat.googleapis.com") format.value = "text";
   });
   const act = async () => {
+    if (isSigned && format.value === present.format && url.value.trim() === present.url) return "Nothing was changed.";
     const slack = format.value === "slack";
     const text = format.value === "text" || undefined;
     /** @type {Changed} */
     const { secret } = await send("PUT", "webhook", { url: url.value.trim(), slack, text });
     if (slack || text || !secret) return "The webhook is set.";
     const about = h("p", {}, "Your program checks the signatures with this secret. Copy it now. Nobody can show it to you again.");
-    /** @param {() => void} close */
-    const content = (close) => [about, snippet("Secret", secret), h("div", { class: "row end" }, button("Done", close))];
-    return () => openDialog("The webhook is set", content).addEventListener("close", refresh);
+    return () => showOnce("The webhook is set", [about, snippet("Secret", secret)]);
   };
-  ask({ title: "Send alerts to a webhook", content: [field("URL", url), field("Format", format)], confirm: "Save", act });
+  const hint = present && (isSigned ? "A change gives the webhook a new secret." : "Enter the whole URL again. Its path is secret, so it is not shown.");
+  ask({ title: "Send alerts to a webhook", content: [field("URL", url, hint), field("Format", format)], confirm: "Save", act });
 }
 
 function removeWebhook() {
@@ -81,7 +87,7 @@ async function webhookFacts() {
       ["Waiting", waiting_since && [counted(waiting, "event"), " since ", time(waiting_since)]],
       ["Last delivery", last_delivered ? ["the event of ", time(last_delivered, "second")] : soft("none since the leader has started")],
     ]),
-    row(button("Send a test message", test), button("Change", setWebhook), button("Remove", removeWebhook)),
+    row(button("Send a test message", test), button("Change", () => setWebhook(webhook)), button("Remove", removeWebhook)),
   ];
 }
 

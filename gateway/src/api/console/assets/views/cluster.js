@@ -6,16 +6,18 @@ import { get, page, send } from "../app/api.js";
 import { may, now } from "../app/session.js";
 import { eventsCard } from "../panels/events.js";
 import { freezeItems } from "../panels/freezes.js";
+import { clusterFeed, findRestarts, pulseFeed } from "../panels/health.js";
 import { coveredSince } from "../panels/range.js";
 import { total } from "../panels/sums.js";
 import { badge, callout, card, columns, empty, heading, items, soft, tiles } from "../parts/blocks.js";
 import { button, rowButton } from "../parts/controls.js";
 import { openDialog } from "../parts/dialog.js";
-import { h, joined } from "../parts/dom.js";
-import { loaded, paged } from "../parts/loading.js";
+import { h, joined, patch } from "../parts/dom.js";
+import { follow } from "../parts/live.js";
+import { load, loaded, paged } from "../parts/loading.js";
 import { table } from "../parts/table.js";
 import { count, counted } from "../text/amounts.js";
-import { name, whoInTenant, whoLink } from "../text/names.js";
+import { name, sentence, whoInTenant, whoLink } from "../text/names.js";
 import { DAY_MS, distance, time } from "../text/times.js";
 import { withUnit } from "../text/units.js";
 
@@ -35,17 +37,25 @@ const amountsText = (amounts) =>
     .join(", ");
 
 /** @param {Cluster} cluster */
-function health({ leader, members, notes, rules_version }) {
+function health(cluster) {
+  const { leader, leader_since, failover, members, notes, rules_version } = cluster;
+  const restarted = new Set(findRestarts(cluster).map(({ id }) => id));
+  /** @param {Cluster["members"][number]} member */
+  const runsSince = ({ id, started_at }) => {
+    if (!started_at) return soft("unknown");
+    return restarted.has(id) ? [badge(distance(started_at), "warn"), h("small", {}, time(started_at))] : time(started_at);
+  };
   const answering = members.filter(({ reachable }) => reachable).length;
   const audits = members.flatMap(({ last_audit }) => last_audit ?? []).sort((one, other) => Date.parse(other.at) - Date.parse(one.at));
   const hasFailed = audits.some(({ ok }) => !ok);
-  const lag = Math.max(0, ...members.map((member) => Number(member.lag ?? 0)));
+  const lags = members.flatMap((member) => member.lag ?? []).map(Number);
   const rows = table("Members", members, [
     { title: "Node", cell: ({ id, client }) => [h("b", {}, String(id)), " ", soft(name(client))] },
     {
       title: "Role",
       cell: ({ reachable, role }) => (reachable ? badge(role, role === "leader" ? "good" : "") : badge("no answer", "bad")),
     },
+    { title: "Running since", cell: runsSince },
     { title: "Version", kind: "minor", cell: ({ version }) => version },
     {
       title: "Last audit",
@@ -60,8 +70,8 @@ function health({ leader, members, notes, rules_version }) {
       {
         title: "Leader",
         figure: leader === null ? "None" : `Node ${leader}`,
-        tone: leader === null ? "bad" : "",
-        note: rules_version !== null && `Rules version ${rules_version}`,
+        tone: leader === null ? "bad" : failover ? "warn" : "",
+        note: [leader_since && h("div", {}, "Since ", time(leader_since)), rules_version !== null && `Rules version ${rules_version}`],
       },
       {
         title: "Members that answer",
@@ -69,7 +79,7 @@ function health({ leader, members, notes, rules_version }) {
         tone: answering < members.length ? "bad" : "",
         note: "More than half must answer",
       },
-      { title: "Largest lag", figure: count(lag), note: "Entries behind the leader" },
+      { title: "Largest lag", figure: lags.length > 0 ? count(Math.max(...lags)) : "Unknown", note: "Entries behind the leader" },
       {
         title: "Last audit",
         figure: audits.length === 0 ? "None" : hasFailed ? "Failed" : "Passed",
@@ -77,6 +87,7 @@ function health({ leader, members, notes, rules_version }) {
         note: audits.length > 0 ? distance(audits[0].at) : "Since the nodes started",
       },
     ]),
+    failover && callout("warn", h("b", {}, `Node ${leader} took over`, leader_since && ` ${distance(leader_since)}`, "."), h("span", {}, sentence(failover))),
     notes.map((note) => callout("warn", note)),
     card("Members", rows),
   ];
@@ -184,12 +195,38 @@ function shards(all) {
 const freezes = async (all) =>
   all.length > 0 ? items(await freezeItems(all)) : empty("Nobody is frozen", "The view of a tenant, user, key or run can freeze it.");
 
+const lists = () => [
+  columns(card("Disputed usage", paged("disputes", PAGE, disputes)), card("Unknown usage", paged("unknown", PAGE, unknown))),
+  columns(card("Gateways", loaded(gateways)), card("Emergency shards that are out", paged("shards", PAGE, shards))),
+  columns(card("Freezes", paged("freezes", PAGE, freezes)), eventsCard()),
+];
+
+/** @param {import("../panels/health.js").Silence} silence */
+function silenceNote({ of, fromMs }) {
+  const advice = of === "ledger" ? "“holdfast status” shows which nodes are missing." : "Check your connection, and that the gateway runs.";
+  const title = h("b", {}, `The ${of} has not answered since `, time(new Date(fromMs).toISOString(), "second"), ".");
+  return callout("bad", title, h("span", {}, advice, " The console keeps trying."));
+}
+
+/** The lists wait until the ledger answers, so that an outage is one message. Its nodes may still tell of themselves. */
+function content() {
+  const pulse = pulseFeed();
+  const nodes = clusterFeed();
+  const failure = nodes.watch("The nodes", () => {});
+  const top = h("div", { class: "stack late" });
+  const below = h("div", { class: "stack late" });
+  follow([pulse, nodes], () => {
+    const silence = pulse.current?.silence;
+    const isChecked = Boolean(pulse.current) || pulse.hasFailed;
+    const known = nodes.readAtMs > (silence?.fromMs ?? 0) && nodes.current;
+    patch(top, silence && silenceNote(silence), known && health(known));
+    failure.hidden = Boolean(silence) || !isChecked;
+    if (!silence && isChecked && !below.hasChildNodes()) below.append(...lists());
+  });
+  const waiting = load(h("div", { class: "late" }, h("div", { class: "waiting" })), () => pulse.first.then(() => null, () => null));
+  return [failure, top, waiting, below];
+}
+
 export function cluster() {
-  return [
-    heading("Cluster", "The nodes of the ledger, and what waits for an operator.", may("audit") && button("Run audit", audit)),
-    loaded(async () => health(await get("cluster"))),
-    columns(card("Disputed usage", paged("disputes", PAGE, disputes)), card("Unknown usage", paged("unknown", PAGE, unknown))),
-    columns(card("Gateways", loaded(gateways)), card("Emergency shards that are out", paged("shards", PAGE, shards))),
-    columns(card("Freezes", paged("freezes", PAGE, freezes)), eventsCard()),
-  ];
+  return [heading("Cluster", "The nodes of the ledger, and what waits for an operator.", may("audit") && button("Run audit", audit)), content()];
 }

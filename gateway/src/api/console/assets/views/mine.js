@@ -3,18 +3,18 @@
 import { createOwnKey } from "../actions/keys.js";
 import { addressOf } from "../app/address.js";
 import { readPeople } from "../app/people.js";
-import { may, me, oversees } from "../app/session.js";
+import { isMeOld, may, me, oversees } from "../app/session.js";
 import { filtersFor, labelColumns } from "../panels/filters.js";
 import { firstSteps } from "../panels/first-steps.js";
 import { freezeNotes, isOfClose } from "../panels/freezes.js";
 import { keyTable } from "../panels/keys.js";
-import { forecastOf, limitBars, markLines, toneOf } from "../panels/limits.js";
+import { forecastOf, isExhausted, limitBars, markLines, toneOf } from "../panels/limits.js";
 import { presetForAge, rangeOf, rangePicker } from "../panels/range.js";
 import { ratesCard, ratesFeed } from "../panels/rates.js";
 import { clientSettings } from "../panels/settings.js";
 import { spendPanel } from "../panels/spend.js";
 import { blockNotes, lateRefusals } from "../panels/standing.js";
-import { card, columns, empty, heading, stack } from "../parts/blocks.js";
+import { callout, card, columns, empty, heading, stack } from "../parts/blocks.js";
 import { button } from "../parts/controls.js";
 import { h, joined } from "../parts/dom.js";
 import { load, paged } from "../parts/loading.js";
@@ -38,12 +38,12 @@ function tightest() {
   const money = general.filter(({ unit }) => unit === "micros").sort((one, other) => Number(one.remaining) - Number(other.remaining));
   const [fullest] = general.toSorted((one, other) => other.ratio - one.ratio);
   // Money that is left does not help if the tokens are used up.
-  return fullest?.ratio >= 1 ? fullest : (money.at(0) ?? fullest);
+  return [...money, ...general].find(isExhausted) ?? money.at(0) ?? fullest;
 }
 
 /** @param {Line | undefined} line */
 function whatIsLeft(line) {
-  if (!line || line.remaining === null) return null;
+  if (!line || line.remaining === null || line.refuses === "closed") return null;
   const runsOut = forecastOf(line)?.runs_out_at;
   const until = line.reset_at ? ["left until ", time(line.reset_at), `, ${distance(line.reset_at)}`] : "left, and it never resets";
   const pace = runsOut ? ["At this pace, it runs out ", time(runsOut), "."] : forecastOf(line) && "At this pace, it lasts.";
@@ -58,7 +58,7 @@ function whatIsLeft(line) {
       " ",
       h("span", {}, until),
     ),
-    h("p", { class: "soft" }, shared, !me.standing?.blocked && BigInt(line.remaining) > 0n && pace),
+    h("p", { class: "soft" }, shared, !me.standing?.blocked && !line.refuses && pace),
   );
 }
 
@@ -76,7 +76,7 @@ function keysCard() {
 }
 
 async function leads() {
-  const people = (await readPeople({ leads_of: me.tenant, most: 5 })).filter(({ user }) => user !== me.user);
+  const people = (await readPeople({ leads_of: me.tenant, most: 5 }).catch(() => [])).filter(({ user }) => user !== me.user);
   const named = people.map(({ user, display_name }) => (display_name ? [name(display_name), " (", name(user), ")"] : name(user)));
   return people.length > 0 && [people.length > 1 ? " · Your leads: " : " · Your lead: ", joined(named, ", ")];
 }
@@ -94,11 +94,12 @@ export function mine(parameters) {
   const own = myLimits().sort((one, other) => Number(!one.subject.user) - Number(!other.subject.user));
   const limits =
     own.length > 0
-      ? stack(whatIsLeft(tightest()), limitBars(own, me.freezes.some(isOfClose)))
+      ? stack(whatIsLeft(tightest()), limitBars(own))
       : empty("No limit is your own", "Limits that you share with others may still apply.");
   const rates = ratesFeed(me.tenant);
   return [
     heading("Mine", [joined([name(me.user), name(me.tenant)], " in "), load(h("span"), leads)], rangePicker(range)),
+    isMeOld && callout("warn", "Your limits could not be updated since ", time(me.now, "second"), "."),
     blockNotes(me.standing, "Your requests are refused now", me.freezes.some(isOfClose)),
     !me.standing?.blocks.length && load(h("div", { class: "late" }), () => lateRefusals({ tenant: me.tenant, user: me.user })),
     me.freezes.length > 0 && load(stack(), () => freezeNotes(me.freezes)),

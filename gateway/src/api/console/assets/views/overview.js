@@ -7,20 +7,18 @@ import { activityPanel } from "../panels/activity.js";
 import { attentionCard, readAttention } from "../panels/attention.js";
 import { outageNotice, readOutages } from "../panels/events.js";
 import { chips, filterButton, filtersOf, labelColumns } from "../panels/filters.js";
-import { isTotal, isUsedUp, subjectBars } from "../panels/limits.js";
+import { isTotal, subjectBars } from "../panels/limits.js";
 import { presetForAge, rangeOf, rangePicker, rangeText, snapshotNote } from "../panels/range.js";
 import { balanceKey, ratesCard, ratesFeed } from "../panels/rates.js";
 import { spendPanel } from "../panels/spend.js";
 import { readNearBalances } from "../panels/standing.js";
+import { statusSentence } from "../panels/status.js";
 import { card, empty, heading, hint, row, stack } from "../parts/blocks.js";
 import { h, patch } from "../parts/dom.js";
-import { icon } from "../parts/icons.js";
+import { slowFeed } from "../parts/live.js";
 import { loaded } from "../parts/loading.js";
-import { counted } from "../text/amounts.js";
-import { name, queryOf, whoText } from "../text/names.js";
 
-/** @import { Balances, SharedRate } from "../../generated/answers.js" */
-/** @import { NamedRates } from "../panels/rates.js" */
+/** @import { Balances } from "../../generated/answers.js" */
 /** @import { Child } from "../parts/dom.js" */
 /** @import { Line, Quota } from "../app/types.js" */
 
@@ -57,7 +55,7 @@ function forecasts(budgets, note) {
 }
 
 /**
- * Leaves out what the cards of budgets and of rates show. The balances need a scan, so they are read once.
+ * Leaves out what the cards of budgets and of rates show. It keeps the balances of the first read.
  * @param {Promise<Line[]>} near
  * @param {Promise<Line[]>} budgets
  * @param {ReturnType<typeof ratesFeed>} feed
@@ -79,90 +77,6 @@ function nearLimits(near, budgets, feed, note) {
   return card("Near a limit", content, note);
 }
 
-/** @type {(href: string, ...text: Child[]) => Node} */
-const link = (href, ...text) => h("a", { href }, text);
-
-/**
- * The person who has most of a line, or else the tenant.
- * @param {SharedRate} rate
- * @param {NamedRates["names"]} names
- */
-function mostOfLine({ users, tenants, waiting }, names) {
-  const total = Number(waiting);
-  /** @param {{ waiting: SharedRate["waiting"] }} part */
-  const hasMost = (part) => 2 * Number(part.waiting) > total;
-  const person = users.find(hasMost);
-  const most = person ?? tenants.find(hasMost);
-  if (!most) return null;
-  const address = addressOf("subject", { tenant: most.tenant, user: person?.user });
-  const share = Number(most.waiting) === total ? ", all of them " : ", most of them ";
-  if (!person) return [total === 1 ? ", " : share, "from the tenant ", link(address, name(most.tenant))];
-  return [total === 1 ? ", and it is " : share, link(address, name(names.get(person.user) || person.user)), "’s"];
-}
-
-/**
- * @param {SharedRate} rate
- * @param {NamedRates["names"]} names
- */
-function lineSentence(rate, names) {
-  const { subject, upstreams } = rate;
-  const total = Number(rate.waiting);
-  const cause = upstreams.length > 0 && may("listModels") ? addressOf("models") : addressOf("subject", queryOf(subject));
-  // A gateway's only upstream is called "default", which says less than the limit's name.
-  const target = upstreams.some((upstream) => upstream !== "default") ? name(upstreams.join(", ")) : ["the limit ", name(subject.limit)];
-  return [counted(total, "request"), total === 1 ? " waits for " : " wait for ", link(cause, target), mostOfLine(rate, names)];
-}
-
-/**
- * The worst that the viewer may know of.
- * @param {{ attention: Awaited<ReturnType<typeof readAttention>>, hasOutage: boolean, balances: Line[], isPartial: boolean }} facts
- * @param {Pick<NamedRates, "rates" | "names">} lines
- * @returns {["good" | "warn" | "bad", Child]}
- */
-function judge({ attention, hasOutage, balances, isPartial }, { rates, names }) {
-  const { nodes, providers, all } = attention;
-  if (nodes.length > 0) return ["bad", ["The cluster has a problem with ", link(addressOf("cluster"), counted(nodes.length, "node"))]];
-  if (me.plan === null) return ["bad", "No request is admitted"];
-  if (providers.length > 0) return ["bad", ["Requests fail at ", link(addressOf("models"), counted(providers.length, "upstream"))]];
-  const [longest] = [...rates].sort((one, other) => Number(other.waiting) - Number(one.waiting));
-  if (Number(longest?.waiting) > 0) return ["bad", lineSentence(longest, names)];
-  if (hasOutage) return ["warn", ["The ledger had ", link(addressOf("cluster"), "an outage"), " in the last 24 hours"]];
-  const spent = balances.find((line) => line.reset_at && isTotal(line) && isUsedUp(line));
-  if (spent) return ["warn", ["Nothing is left of ", link(addressOf("subject", queryOf(spent.subject)), "a budget of ", name(whoText(spent.subject)))]];
-  if (all.length > 0) return ["warn", link(location.hash, "Something needs a person")];
-  return isPartial ? ["warn", "Some of the status could not be read"] : ["good", "All is well"];
-}
-
-/**
- * One sentence. Its lines follow the feed, and the rest is read once.
- * @param {ReturnType<typeof readAttention>} pending
- * @param {Promise<Line[]>[]} reads Their cards say why one has failed.
- * @param {ReturnType<typeof ratesFeed>} feed
- * @param {HTMLElement} todo The card of what needs a person.
- */
-function verdict(pending, reads, feed, todo) {
-  return loaded(async () => {
-    const [attention, outages, lists] = await Promise.all([pending, readOutages(), Promise.allSettled(reads)]);
-    const balances = lists.flatMap((one) => (one.status === "fulfilled" ? one.value : []));
-    const isPartial = Boolean(attention.failed) || lists.some((one) => one.status === "rejected");
-    const facts = { attention, hasOutage: outages.length > 0, balances, isPartial };
-    const element = h("section", { "aria-label": "Status" });
-    /** @type {(...known: Parameters<typeof judge>) => void} */
-    const show = (...known) => {
-      const [tone, text] = judge(...known);
-      patch(element, h("p", { class: `verdict ${tone}` }, icon(tone), h("span", {}, text, ".")));
-    };
-    element.addEventListener("click", ({ target }) => {
-      if (!(target instanceof HTMLAnchorElement) || target.hash !== location.hash) return;
-      todo.tabIndex = -1;
-      todo.focus();
-    });
-    show({ ...facts, isPartial: true }, { rates: [], names: new Map() });
-    feed.watch("Lines", (lines) => show(facts, lines));
-    return element;
-  });
-}
-
 /** @param {URLSearchParams} parameters */
 export function overview(parameters) {
   const range = rangeOf(parameters, presetForAge());
@@ -180,26 +94,27 @@ export function overview(parameters) {
   const advice = may("applyPlan") ? ["Choose other dates, or ", start, ` with ${me.has_models ? "a budget, " : ""}an API key and a test request.`] : usual;
   const spend = spendPanel({ parameters, range, filters, splits, advice, open: (own) => addressWith({ ...own, by: null }) });
   const first = may("applyPlan") && h("a", { class: "button primary", href: addressOf("plan") }, "Write the first plan");
-  const attention = readAttention();
-  const budgets = widest();
-  const near = readNearBalances();
+  const attention = slowFeed(readAttention);
+  const outages = slowFeed(readOutages);
+  const budgets = slowFeed(widest);
+  const near = slowFeed(readNearBalances);
   const unfiltered = () => isFiltered && hint("the filters", "The filters do not apply to this card.");
   const todo = attentionCard(attention, unfiltered());
   return [
     heading("Overview", rangeText(range), filterButton(filters), rangePicker(range)),
-    verdict(attention, [budgets, near], rates, todo),
+    statusSentence({ rates, attention, outages, balances: [budgets, near] }, todo),
     me.plan === null &&
       h(
         "div",
         { class: "card" },
         empty("No plan is active", "A plan has the limits. Without one, no request is admitted.", first),
       ),
-    outageNotice(),
+    outageNotice(outages),
     chips(filters),
     lines,
     activityPanel(range, filters),
     snapshotNote(range),
     spend,
-    h("div", { class: "columns three" }, forecasts(budgets, unfiltered()), nearLimits(near, budgets, rates, unfiltered()), todo),
+    h("div", { class: "columns three" }, forecasts(budgets.first, unfiltered()), nearLimits(near.first, budgets.first, rates, unfiltered()), todo),
   ];
 }

@@ -3,7 +3,7 @@
 import { reinstatePerson, removePerson, stopPerson } from "../actions/people.js";
 import { addressOf, remember } from "../app/address.js";
 import { allPages } from "../app/api.js";
-import { isOfPerson, readPeopleNamed } from "../app/people.js";
+import { readPeopleNamed } from "../app/people.js";
 import { may, me } from "../app/session.js";
 import { rangeOf } from "../panels/range.js";
 import { report, total } from "../panels/sums.js";
@@ -27,7 +27,7 @@ const KEY_USERS_MAX = 25;
 async function readRoster() {
   /** @type {[Page<Key>, Page<Freeze>]} */
   const [keys, freezes] = await Promise.all([allPages("keys"), allPages("freezes")]);
-  const stopped = new Set([...keys.entries.filter((key) => key.stopped), ...freezes.entries.filter(isOfPerson)].map(({ user }) => user));
+  const stopped = new Set([...keys.entries.filter((key) => key.stopped), ...freezes.entries.filter(({ kind }) => kind === "person")].map(({ user }) => user));
   /** @param {Person | undefined} person */
   const isRemoved = (person) => Boolean(person?.removed && (person.frozen || stopped.has(person.user) || freezes.next));
   // An import stores a person's name as the description of their key. The oldest key comes first.

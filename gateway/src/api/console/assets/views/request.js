@@ -1,6 +1,6 @@
 // One request: who sent it, how it ended, the arithmetic of its price, and the limits that booked it.
 
-import { reverseRequest } from "../actions/decisions.js";
+import { isRefundable, previewRefund, reverseRequest } from "../actions/decisions.js";
 import { addressOf } from "../app/address.js";
 import { absent, get } from "../app/api.js";
 import { may, me } from "../app/session.js";
@@ -16,7 +16,7 @@ import { count, exactMoney } from "../text/amounts.js";
 import { capital, name, pairs, whoInTenant, whoLink, whoText } from "../text/names.js";
 import { attemptReason, chargeReason, hasFailed, hasFailedAttempt, isLost, isPassedOn, isReportedLate, mergeRows, requestReason, statusBadges } from "../text/outcomes.js";
 import { duration, splitTime, time } from "../text/times.js";
-import { unitName, unitTitle } from "../text/units.js";
+import { listAmounts, unitName, unitTitle } from "../text/units.js";
 import { recentError, unknownIdAdvice } from "./requests.js";
 
 /** @import { Calculation } from "../../generated/answers.js" */
@@ -103,8 +103,33 @@ function details(row) {
   ]);
 }
 
-/** @param {WholeRow[]} rows The oldest first. A correction has the details of the whole request, and the difference in its amounts. */
-function show(rows) {
+/** @param {Row} row */
+const isRefund = ({ kind }) => kind === "reversal";
+
+/** @param {Row[]} refunds */
+function refundCallout(refunds) {
+  const lines = refunds.map(({ at, micros = 0, tokens = 0, requests = 0, currency }) => {
+    const amounts = listAmounts({ micros: -BigInt(micros), tokens: -BigInt(tokens), requests: -BigInt(requests) }, currency);
+    return h("span", {}, time(at, "minute"), amounts && `: ${amounts}`);
+  });
+  return refunds.length > 0 && callout("", h("b", {}, "Refunded"), lines);
+}
+
+/**
+ * Whether earlier refunds have taken back everything. If that is unknown, the dialog of the refund says why.
+ * @param {string} id
+ * @param {Row[]} rows
+ */
+async function isWhollyRefunded(id, rows) {
+  if (!rows.some(isRefund) || !may("previewReversal")) return false;
+  return previewRefund(id).then((preview) => !isRefundable(preview), () => false);
+}
+
+/**
+ * @param {WholeRow[]} rows The oldest first. A correction has the details of the whole request, and the difference in its amounts.
+ * @param {boolean} isNothingLeft
+ */
+function show(rows, isNothingLeft) {
   const whole = mergeRows(rows);
   const { currency } = whole;
   const added = (/** @type {"micros" | "tokens"} */ unit) => sum(rows.map((row) => BigInt(row[unit] ?? 0)));
@@ -131,11 +156,11 @@ function show(rows) {
   ]);
   const isBooked = whole.kind !== "adjustment" && whole.kind !== "shard" && whole.source !== undefined;
   const hasUsage = rows.some((row) => row.requests || row.tokens || row.micros);
-  const reverse =
-    isBooked && hasUsage && may("reverseRequest") && button("Refund", () => reverseRequest(whole.id ?? "", currency !== undefined));
+  const reverse = isBooked && hasUsage && !isNothingLeft && may("reverseRequest") && button("Refund", () => reverseRequest(whole.id ?? ""));
   const about = card("Details", details(whole), reverse);
   return [
     reasonCallout(whole),
+    refundCallout(rows.filter(isRefund)),
     isReportedLate(rows) && h("p", { class: "soft" }, "Its end was reported too late, so it counts as lost. The charge is corrected."),
     isPassedOn(whole) && h("p", { class: "soft" }, "This attempt was passed on. If another model ran the request, that has its own row."),
     tiles([
@@ -156,7 +181,7 @@ export function request(parameters) {
   const content = loaded(async () => {
     /** @type {{ rows: WholeRow[] } | undefined} */
     const found = await get(`usage/requests/${encodeURIComponent(id)}`).catch(absent);
-    if (found) return show(found.rows);
+    if (found) return show(found.rows, await isWhollyRefunded(id, found.rows));
     return (await recentError(id)) ?? empty("The record has no such request for you", unknownIdAdvice());
   });
   return [heading("Request", code(id), h("a", { class: "button", href: addressOf("requests") }, "All requests")), content];

@@ -1,7 +1,7 @@
 // The usage record, with search, filters and export.
 
 import { addressOf, change } from "../app/address.js";
-import { absent, download, get } from "../app/api.js";
+import { absent, allPages, download, get } from "../app/api.js";
 import { may, me } from "../app/session.js";
 import { chips, filterButton, filtersOf, selection } from "../panels/filters.js";
 import {
@@ -19,7 +19,7 @@ import {
   rangeText,
 } from "../panels/range.js";
 import { SERIES_MAX, plotOf, report, total } from "../panels/sums.js";
-import { callout, card, empty, heading, soft } from "../parts/blocks.js";
+import { badge, callout, card, empty, heading, soft } from "../parts/blocks.js";
 import { button, field, form, input, menu, select } from "../parts/controls.js";
 import { ask } from "../parts/dialog.js";
 import { h, joined } from "../parts/dom.js";
@@ -41,6 +41,9 @@ const WITHOUT_USAGE = "kind!=event,statement,beginning,refusals,release,expiry,a
 const NOT_PASSED_ON = "marks!=passed_on";
 
 const SLOW_MS = 10_000;
+
+/** So many ids fit into the address of one call. */
+const IDS_MAX = 50;
 
 /** @type {{ id: string, title: string, where: string[], needsModels?: boolean }[]} */
 const OUTCOMES = [
@@ -120,8 +123,32 @@ function tookCell(row) {
   return took && [took.total, took.parts.map((part) => h("small", {}, part))];
 }
 
-/** @param {Row[]} rows */
-function rowTable(rows) {
+/**
+ * Finds out which of these requests have a refund. That is a row of its own, which may be of a later day.
+ * @param {Row[]} rows The newest first.
+ * @param {Map<string, boolean>} refunded By id. Gets those that it lacks, as far as the record tells.
+ * @returns {Promise<boolean>} Whether it has all now.
+ */
+async function findRefunds(rows, refunded) {
+  const unchecked = rows.flatMap(({ id, at }) => (id && !refunded.has(id) ? [{ id, at }] : []));
+  for (let first = 0; first < unchecked.length; first += IDS_MAX) {
+    const some = unchecked.slice(first, first + IDS_MAX);
+    const query = { kind: "reversal", from: some.at(-1)?.at, where: `id=${some.map(({ id }) => id).join()}` };
+    /** @type {import("../app/api.js").Page<Row> | undefined} */
+    const refunds = await allPages("usage/rows", query).catch(() => undefined);
+    if (!refunds || refunds.next) return false;
+    for (const { id } of some) refunded.set(id, refunds.entries.some((refund) => refund.id === id));
+  }
+  return true;
+}
+
+/**
+ * @param {Row[]} rows
+ * @param {Map<string, boolean>} refunded
+ */
+function rowTable(rows, refunded) {
+  /** @param {Row} row */
+  const refundMark = ({ id, kind }) => kind !== "reversal" && refunded.get(id ?? "") && [" ", badge("refunded")];
   /** @param {Row} row */
   const when = (row) => (row.id ? h("a", { href: addressOf("request", { id: row.id }) }, time(row.at, "second")) : time(row.at, "second"));
   /** @param {Row} row */
@@ -136,7 +163,7 @@ function rowTable(rows) {
     me.has_models
       ? { title: "Model", kind: "minor", cell: (row) => (row.model ? models(row) : name(row.text ?? row.limit)) }
       : { title: "Route", kind: "minor", cell: (row) => name(row.text ?? row.limit ?? row.route) },
-    { title: "Status", cell: (row) => [statusBadges(row), h("small", { class: "wraps" }, name(requestReason(row)))] },
+    { title: "Status", cell: (row) => [statusBadges(row), refundMark(row), h("small", { class: "wraps" }, name(requestReason(row)))] },
     { title: "Took", kind: "number minor", cell: tookCell },
     { title: unitTitle("tokens"), kind: me.currency ? "number minor" : "number", cell: ({ tokens }) => tokens !== undefined && count(tokens) },
     me.currency !== null && { title: "Cost", kind: "number", cell: costCell },
@@ -220,7 +247,13 @@ export function requests(parameters) {
   };
   // Whoever has an id may not know its day.
   const query = search ? { search } : { ...period, ...selection(listed) };
-  const rows = paged("usage/rows", query, (/** @type {Row[]} */ all) => (all.length > 0 ? rowTable(all) : none()));
+  /** @type {Map<string, boolean>} */
+  const refunded = new Map();
+  const rows = paged("usage/rows", query, async (/** @type {Row[]} */ all) => {
+    if (all.length === 0) return none();
+    const areRefundsKnown = await findRefunds(all, refunded);
+    return [rowTable(all, refunded), !areRefundsKnown && soft("It is unknown which of these requests were refunded. The page of each says so.")];
+  });
   const kinds = menu(
     "Rows",
     [

@@ -8,11 +8,11 @@ import { Problem, send } from "../app/api.js";
 import { me, now, usualRoute } from "../app/session.js";
 import { advance, link, needed, say, stepForm } from "../panels/steps.js";
 import { card, heading, row, soft, stack } from "../parts/blocks.js";
-import { choices, field, input } from "../parts/controls.js";
+import { choices, field } from "../parts/controls.js";
 import { h, replace } from "../parts/dom.js";
 import { snippet } from "../parts/snippet.js";
 import { name } from "../text/names.js";
-import { unitName, unitTitle, withUnit } from "../text/units.js";
+import { parseAmount, unitName, unitTitle, withUnit } from "../text/units.js";
 
 /** @import { Child } from "../parts/dom.js" */
 
@@ -83,13 +83,13 @@ async function callAsService(secret, method, path, document) {
  */
 function requestStep(secret, done) {
   const customer = needed("test-customer");
-  const amount = input("30", { type: "number", min: 0, max: 1e12, required: true });
+  const amount = needed("30");
   const route = needed(usualRoute());
   const fields = [field("Customer", customer, "Each customer is a tenant."), field(unitTitle("tokens"), amount), field("Route", route)];
   return stepForm(fields, "Send request", async () => {
     const id = newUlid(now());
     const tenant = customer.value.trim();
-    const amounts = { tokens: Number(amount.value) };
+    const amounts = { tokens: Number(parseAmount(amount.value, "tokens")) };
     await callAsService(secret, "PUT", id, { tenant, route: route.value.trim(), amounts, start: {} });
     await callAsService(secret, "POST", `${id}/settle`, { used: amounts });
     const more = link("See the request", addressOf("request", { id }));

@@ -2,7 +2,7 @@
 //
 // The key's secret is only in this view. So its links open a new tab.
 
-import { ownAmount, withWarning } from "../actions/amounts.js";
+import { withWarning } from "../actions/amounts.js";
 import { secretOnce } from "../actions/keys.js";
 import { addressOf } from "../app/address.js";
 import { absent, get, send } from "../app/api.js";
@@ -16,7 +16,7 @@ import { h, joined, newId } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
 import { facts } from "../parts/table.js";
 import { name } from "../text/names.js";
-import { fromTyped, toTyped, unitName } from "../text/units.js";
+import { fromTyped, toTyped, unitName, withUnit } from "../text/units.js";
 import { startOwnApi } from "./start-api.js";
 
 /** @import { Model } from "../app/models.js" */
@@ -28,6 +28,18 @@ const FIRST_TEAM = "my-team";
 /** @param {string} text */
 const code = (text) => h("code", {}, text);
 
+/**
+ * The amount that a tenant has today. `null` is unlimited, and `undefined` means that the limit does not count the tenant.
+ * @param {string} limit
+ * @param {string} tenant
+ */
+async function readBudget(limit, tenant) {
+  /** @type {Quota | undefined} */
+  const quota = await get("quota", { tenant }).catch(absent);
+  const line = quota?.limits.find(({ id }) => id === limit);
+  return line?.amount ?? line?.limit;
+}
+
 /** @param {(result: Child, tenant: string) => void} done */
 async function budgetStep(done) {
   const team = needed(FIRST_TEAM);
@@ -37,15 +49,27 @@ async function budgetStep(done) {
     const none = say("", "To give each tenant a budget, add a limit in money with the scope tenant to the ", link("plan", "#/plan"), ".");
     return [none, stepForm(teamField, "Go on without a budget", async () => done(none, team.value.trim()))];
   }
-  /** @type {Quota | undefined} */
-  const quota = await get("quota", { tenant: FIRST_TEAM }).catch(absent);
-  const line = quota?.limits.find(({ id }) => id === limit);
-  const budget = needed(line ? toTyped(ownAmount(line), "micros") : "");
+  const budget = needed("");
+  const isEdited = () => budget.value !== budget.defaultValue;
+  const showBudget = async () => {
+    const tenant = team.value.trim();
+    const present = await readBudget(limit, tenant);
+    if (isEdited() || team.value.trim() !== tenant) return;
+    budget.value = budget.defaultValue = present === undefined ? "" : toTyped(present, "micros");
+    if (document.activeElement === budget) budget.select();
+  };
+  await showBudget();
+  // If this fails, the button reads the budget again, and says why.
+  team.addEventListener("change", () => showBudget().catch(() => {}));
   const fields = [teamField, field(`Budget (${unitName("micros")})`, budget, `The tenant’s amount of the limit ${limit}.`)];
   return stepForm(fields, "Set budget", async () => {
-    const [tenant, amount] = [team.value.trim(), fromTyped(budget.value, "micros")];
-    const answer = await send("PUT", "amounts", { subject: { limit, tenant }, amount });
+    const tenant = team.value.trim();
     const more = link("See the tenant", addressOf("subject", { tenant }));
+    // The field may still show the budget of another tenant.
+    const kept = isEdited() ? undefined : await readBudget(limit, tenant);
+    if (kept !== undefined) return done(say("good", `The budget ${limit} of `, name(tenant), ` stays ${withUnit(kept, "micros")}. `, more), tenant);
+    const amount = fromTyped(budget.value, "micros");
+    const answer = await send("PUT", "amounts", { subject: { limit, tenant }, amount });
     done(say(answer.warning ? "warn" : "good", `The budget ${limit} of `, name(tenant), withWarning(` is now ${amount}.`, answer), " ", more), tenant);
   });
 }

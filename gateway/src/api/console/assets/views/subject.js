@@ -13,8 +13,8 @@ import { isOperator, labelNames, manages, may, mayChange, me, oversees } from ".
 import { eventsCard } from "../panels/events.js";
 import { question } from "../panels/explain.js";
 import { filtersFor, labelColumns } from "../panels/filters.js";
-import { freezeNotes, isOfClose, isOfWholeTenant } from "../panels/freezes.js";
-import { keyEnd, keyTable, keyTools } from "../panels/keys.js";
+import { freezeNotes, isOfClose } from "../panels/freezes.js";
+import { freezeMark, keyEnd, keyTable, keyTools } from "../panels/keys.js";
 import { byLastUser } from "../panels/last-user.js";
 import { changesHint, limitBars, markLines } from "../panels/limits.js";
 import { membersCard, runsCard } from "../panels/members.js";
@@ -34,7 +34,7 @@ import { withUnit } from "../text/units.js";
 
 /** @import { SubjectAmount, Tenant } from "../../generated/answers.js" */
 /** @import { Child } from "../parts/dom.js" */
-/** @import { Freeze, Key, Labels, Line, Quota, Who } from "../app/types.js" */
+/** @import { Key, Labels, Line, Quota, Who } from "../app/types.js" */
 
 /** @param {Who} who */
 const identity = (who) => JSON.stringify(partsOf(who));
@@ -72,7 +72,7 @@ function limitsCard(who, key) {
     const cut = quota.next && h("small", {}, "There are more limits. “holdfast quota” shows all of them.");
     const freezes = quota.freezes ?? [];
     replace(help, changesHint(lines));
-    return [await freezeNotes(freezes), lines.length > 0 ? limitBars(lines, freezes.some(isOfClose)) : none, amounts, cut];
+    return [await freezeNotes(freezes), lines.length > 0 ? limitBars(lines) : none, amounts, cut];
   });
   return card("Limits", content, help);
 }
@@ -145,6 +145,7 @@ function keyCard(found) {
       ["Labels", pairs(key.labels).length > 0 && joined(pairs(key.labels).map(name))],
       ["Made", [time(key.created_at), " by ", name(key.actor)]],
       ["Expires", keyEnd(key)],
+      ["State", freezeMark(key)],
     ]);
     return [about, row(keyTools(key))];
   });
@@ -153,18 +154,14 @@ function keyCard(found) {
 
 /**
  * @param {string} tenant
- * @param {Promise<Freeze[]>} found
+ * @param {Promise<boolean | undefined>} found Whether it is closed, if that is known.
  */
-function closeButtons(tenant, found) {
+function closeButton(tenant, found) {
   return load(h("div", { class: "row late" }), async () => {
-    const freezes = (await found).filter(isOfWholeTenant);
-    const isClosed = freezes.some(isOfClose);
-    // The plan may have got a route since the close. Another close freezes it.
-    const hasOpenRoute = me.plan?.routes.some((route) => !freezes.some((one) => one.route === route));
-    return [
-      (!isClosed || hasOpenRoute) && may("closeTenant") && button("Close tenant", () => closeTeam(tenant)),
-      isClosed && may("reopenTenant") && button("Reopen", () => reopenTeam(tenant)),
-    ];
+    const isClosed = await found;
+    if (isClosed === undefined) return null;
+    if (isClosed) return may("reopenTenant") && button("Reopen", () => reopenTeam(tenant));
+    return may("closeTenant") && button("Close tenant", () => closeTeam(tenant));
   });
 }
 
@@ -252,15 +249,14 @@ export function subject(parameters) {
     h("a", { class: "button", href: addressOf("refusals", question({ ...stated, tenant, user, key: labels.key })) }, "Check a request");
   /** @type {Promise<Quota | undefined>} */
   const quota = tenant && me.plan ? get("quota", { tenant }).catch(() => undefined) : Promise.resolve(undefined);
-  const freezes = quota.then((found) => found?.freezes ?? []);
-  const isClosed = freezes.then((all) => all.some(isOfClose));
+  const isClosed = quota.then((found) => found?.freezes.some(isOfClose));
   const blocks = async () => {
     const isKnown = labels.key && !isToken ? await key : oversees(tenant) || (user ?? null) === me.user;
     return isKnown && blockNotes(await readStanding(who), `Requests of ${whoText(who)} are refused now`, await isClosed);
   };
   const stop = tenant && me.plan && mayChange(who) && button("Freeze", () => freeze(who), { "aria-label": `Freeze ${whoText(who)}` });
   const rate = tenant && !hasLabels && me.plan && me.has_models && isOperator() && button("Set rate", () => setRate(tenant, user));
-  const close = isTenant && me.plan && closeButtons(tenant, freezes);
+  const close = isTenant && me.plan && closeButton(tenant, isClosed);
   const state = isTenant && load(h("span", { class: "groups late" }), async () => (await isClosed) && badge("closed", "bad"));
   const details = [about, state, isTenant && tierOf(tenant, quota), isTenant && oversees(tenant) && groupsOf(tenant)];
   const top = [

@@ -1,0 +1,123 @@
+//! Closes of tenants, freezes for all routes, and what the lists say of them.
+
+use serde_json::{Value, json};
+
+use super::{Company, PLAN, has};
+use crate::common::node::Site;
+
+fn add_route(company: &Company) -> String {
+    company.write(
+        "next.yaml",
+        &PLAN.replace("routes:\n", "routes:\n  - { name: new, match: { route: new } }\n"),
+    );
+    company.run("plan apply next.yaml").stderr
+}
+
+fn list_events(company: &Company) -> Vec<Value> {
+    company.run("--json events").stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test]
+fn a_close_and_a_freeze_each_last_until_they_are_undone() {
+    let company = Company::start(PLAN);
+    for route in ["chat", "'*'"] {
+        let freeze = format!("{route} --tenant lab --reason fraud");
+        company.run(&format!("route freeze {freeze}"));
+        assert_eq!(company.json("tenant close lab --reason ended")["changed"], true);
+        company.run(&format!("route unfreeze {freeze}"));
+        company.fails("reserve lab --route chat", 3, "frozen");
+
+        assert_eq!(company.json(&format!("route freeze {freeze}"))["changed"], true);
+        assert_eq!(company.json("tenant reopen lab --reason paid")["freezes_left"], 1);
+        company.fails("reserve lab --route chat", 3, "frozen");
+        company.run(&format!("route unfreeze {freeze}"));
+        company.run("reserve lab --route chat");
+    }
+    let events = list_events(&company);
+    let of_kind =
+        |kind| events.iter().filter(|event| event["kind"] == kind && event["tenant"] == "lab").count();
+    assert_eq!([of_kind("TENANT_CLOSED"), of_kind("TENANT_REOPENED")], [2, 2]);
+}
+
+#[test]
+fn nobody_escapes_through_a_new_route() {
+    let company = Company::start(PLAN);
+    company.run("key create ada-laptop --tenant eng-web --user ada");
+    company.run("tenant close lab --reason ended");
+    company.run("person freeze ada --reason left");
+    company.run("route freeze '*' --tenant eng-web --label key=ci --reason leaked");
+    assert!(!add_route(&company).contains("route freeze"));
+    for subject in ["lab", "eng-web --user ada", "eng-web --label key=ci"] {
+        company.fails(&format!("reserve {subject} --route new"), 3, "frozen");
+    }
+    company.run("tenant reopen lab --reason paid");
+    has(&company.run("person unfreeze ada --tenant eng-web --reason another").stderr, "still frozen");
+    for subject in ["lab", "eng-web --user ada"] {
+        company.run(&format!("reserve {subject} --route new"));
+    }
+}
+
+#[test]
+fn tenants_and_keys_show_that_they_are_stopped() {
+    let company = Company::start(PLAN);
+    company.run("tenant label solo department=sales");
+    assert!(!company.text("tenant get solo").contains("removed"));
+    let reason = "x".repeat(1_020);
+    company.run(&format!("tenant close gone --reason {reason}"));
+    has(&company.text("tenant get gone"), "The tenant is closed since");
+    assert_eq!(company.json("tenant get gone")["closed"]["reason"], reason);
+    has(&company.text("tenant list"), "gone close closed");
+    assert_eq!(company.json("tenant list")["closed_tenants"][0]["tenant"], "gone");
+
+    has(&company.run("key create late --tenant gone").stderr, "its tenant is closed");
+    company.run("key create bo-1 --tenant lab --user bo");
+    company.run("person remove bo --reason left");
+    has(&company.run("key create bo-2 --tenant lab --user bo").stderr, "this key does not work");
+
+    company.run("key create ci --tenant lab");
+    company.run("route freeze chat --tenant lab --label key=ci --reason leaked");
+    has(&company.text("key list"), "frozen on chat");
+    company.run("key remove ci");
+    assert!(!company.run("key create ci --tenant lab").stderr.contains("freeze"));
+    company.run("reserve lab --route chat --label key=ci");
+}
+
+#[test]
+fn the_events_of_a_key_say_what_has_changed() {
+    let company = Company::start(PLAN);
+    for command in ["create ci --tenant lab --expires-in 30d", "expiry ci --never", "rotate ci"] {
+        company.run(&format!("key {command}"));
+    }
+    let events = list_events(&company);
+    let of_key = events.iter().filter(|event| event["credential"] == "ci");
+    let changes: Vec<Value> =
+        of_key.map(|event| json!([event["change"], event["expires_at"].is_string()])).collect();
+    assert_eq!(changes, [json!(["created", true]), json!(["expiry", false]), json!(["rotated", false])]);
+    has(&company.text("events"), "new expiry, never expires");
+}
+
+#[test]
+fn a_close_and_a_persons_freeze_outlast_the_upgrade() {
+    let folder = tempfile::tempdir().unwrap();
+    let site = Site::new(folder.path(), "");
+    let node = site.start(&["--bootstrap", "--rules-version", "16"]);
+    node.publish(folder.path(), PLAN);
+    node.stop();
+    let company = Company { node: site.start(&[]), folder };
+    company.run("key create ada-laptop --tenant eng-web --user ada");
+    for command in ["tenant close lab", "tenant close back", "person freeze ada"] {
+        assert_eq!(company.json(&format!("{command} --reason ended"))["changed"], true);
+    }
+    company.fails("reserve back --route chat", 3, "frozen");
+    assert_eq!(company.json("tenant reopen back --reason paid")["changed"], true);
+    company.run("reserve back --route chat");
+
+    company.run("upgrade finish");
+    assert_eq!(company.json("tenant get lab")["closed"]["reason"], "ended");
+    add_route(&company);
+    for (subject, undo) in [("lab", "tenant reopen lab"), ("eng-web --user ada", "person unfreeze ada")] {
+        company.fails(&format!("reserve {subject} --route new"), 3, "frozen");
+        company.run(&format!("{undo} --reason back"));
+        company.run(&format!("reserve {subject} --route chat"));
+    }
+}
