@@ -112,6 +112,8 @@ fn a_close_and_a_persons_freeze_outlast_the_upgrade() {
     assert_eq!(company.json("tenant reopen back --reason paid")["changed"], true);
     company.run("reserve back --route chat");
 
+    assert_eq!(company.json("tenant get lab")["closed"]["reason"], "ended");
+
     company.run("upgrade finish");
     assert_eq!(company.json("tenant get lab")["closed"]["reason"], "ended");
     add_route(&company);

@@ -14,9 +14,11 @@ const CLOSED: &str = "closed: ";
 pub const PERSON_REASON: &str = "the person is frozen or removed";
 
 impl Book {
-    /// The kind of one of the book's freezes, under any rules.
-    pub fn kind_of_freeze(&self, freeze: &Freeze) -> FreezeKind {
-        if self.header.rules_version >= FREEZE_KINDS { freeze.scope.kind } else { join(freeze).scope.kind }
+    /// One of the book's freezes as callers see it: with its kind, under any rules. It keeps its route.
+    pub fn show_freeze(&self, freeze: &Freeze) -> Freeze {
+        let mut shown = if self.header.rules_version >= FREEZE_KINDS { freeze.clone() } else { join(freeze) };
+        shown.scope.route = freeze.scope.route.clone();
+        shown
     }
 
     /// The commands for single routes that stand for a freeze or an unfreeze of all routes. `None`: propose the command as it is.
@@ -47,7 +49,8 @@ impl Book {
             }
         } else {
             let of_kind = self.freezes_of(&scope.tenant, scope.user.as_ref()).filter(|freeze| {
-                freeze.scope == on(freeze.scope.route.clone()) && self.kind_of_freeze(freeze) == scope.kind
+                freeze.scope == on(freeze.scope.route.clone())
+                    && self.show_freeze(freeze).scope.kind == scope.kind
             });
             parts.extend(of_kind.map(|freeze| unfreeze(freeze.scope.route.clone())));
             if parts.is_empty() {

@@ -155,7 +155,10 @@ impl QuotasService {
                 at_ms: now_ms.max(book.clock_ms()),
                 generation: book.generation(),
                 plan_tier: tenant.and_then(|tenant| book.plan_tier_of(tenant)).map(ToString::to_string),
-                freezes: freezes.take(QUOTA_FREEZES_MAX).map(v1::FreezeInForce::from).collect(),
+                freezes: freezes
+                    .take(QUOTA_FREEZES_MAX)
+                    .map(|freeze| (&book.show_freeze(freeze)).into())
+                    .collect(),
                 ..Default::default()
             };
             (answer, part)

@@ -461,7 +461,7 @@ impl SearchService {
                     answer.freezes.extend(
                         book.freezes_from(tenant)
                             .take_while(|freeze| freeze.scope.tenant == *tenant)
-                            .map(v1::FreezeInForce::from),
+                            .map(|freeze| v1::FreezeInForce::from(&book.show_freeze(freeze))),
                     );
                 }
                 only_tenant.is_none().then(|| tenant.clone())

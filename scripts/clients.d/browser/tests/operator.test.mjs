@@ -293,6 +293,7 @@ test("a closed tenant shows as closed, and reopening it leaves its other freezes
   await olga.sees("the <b>project</b> has ended", olga.find("region", "Limits"));
   assert.equal(await olga.find("button", /^(Close tenant|Unfreeze lab)$/).count(), 0);
   assert.equal(await olga.find("region", "Limits").getByText("resets").count(), 0);
+  await olga.sees("Blocked. The tenant is closed.", olga.find("table", "Members"));
   await inspect("a closed tenant");
   await olga.open("tenants", "Tenants");
   assert.doesNotMatch(await olga.find("row", /^lab closed/).innerText(), /frozen|resets/);

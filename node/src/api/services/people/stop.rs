@@ -329,7 +329,8 @@ fn warn_of_missed_users(book: &Book, spellings: &BTreeSet<UserId>) -> Vec<String
 pub(super) fn find_person_freezes(book: &Book, user: &UserId) -> Vec<FreezeScope> {
     book.freezes()
         .filter(|freeze| {
-            freeze.scope.user.as_ref() == Some(user) && book.kind_of_freeze(freeze) == FreezeKind::Person
+            freeze.scope.user.as_ref() == Some(user)
+                && book.show_freeze(freeze).scope.kind == FreezeKind::Person
         })
         .map(|freeze| freeze.scope.clone())
         .collect()

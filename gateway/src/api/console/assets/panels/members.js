@@ -76,10 +76,12 @@ async function withStanding(tenant, members) {
 /**
  * @param {Block} block
  * @param {boolean | undefined} isBlocked
+ * @param {Line | undefined} line
  */
-function blockNote(block, isBlocked) {
+function blockNote(block, isBlocked, line) {
   const some = blocksKeys(block) ? "A key is blocked. " : "Some requests are refused. ";
-  return h("small", { class: "wraps" }, h("b", { class: "toned bad" }, isBlocked ? "Blocked. " : some), reasonOf(block));
+  const reason = line?.refuses === "closed" ? "The tenant is closed." : reasonOf(block);
+  return h("small", { class: "wraps" }, h("b", { class: "toned bad" }, isBlocked ? "Blocked. " : some), reason);
 }
 
 /**
@@ -99,9 +101,9 @@ export function membersCard(tenant, parameters) {
     const rows = table("Members", await withStanding(tenant, found.slice(0, ROWS_MAX)), [
       {
         title: "User",
-        cell: ({ user, block, isBlocked, isUnknown }) => [
+        cell: ({ user, block, isBlocked, isUnknown, line }) => [
           whoLink({ tenant, user }),
-          block && blockNote(block, isBlocked),
+          block && blockNote(block, isBlocked, line),
           isUnknown && h("small", { class: "wraps" }, "Whether they are blocked is unknown."),
         ],
       },
