@@ -171,7 +171,7 @@ fn advise(kind: Kind, answered: &Answered) -> Advice {
         (Kind::Unavailable, _) => return Advice::MembersSuspected(NO_ANSWER_ADVICE),
         (_, ErrorReason::RejectedNeverFits) => "Waiting does not help: ask for less.",
         (_, ErrorReason::RejectedFrozen) => {
-            "Waiting does not help: an operator must lift the freeze. `holdfast quota TENANT --user USER` shows it."
+            "Waiting does not help: an operator must lift the freeze, or reopen the tenant if it is closed. `holdfast quota TENANT --user USER` shows it."
         }
         (_, ErrorReason::Unauthenticated) => {
             "Set HOLDFAST_TOKEN to a credential of `holdfast key create` or to a token of your identity provider, or give a client certificate."

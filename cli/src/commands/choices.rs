@@ -115,7 +115,7 @@ pub async fn check_labels(client: &Client, labels: &Labels, of_tenant: bool) -> 
 /// For a route that the plan does not have: the plan's routes.
 pub async fn advise_on_route(client: &Client, route: &RouteName) -> Option<String> {
     let plan = read_active_plan(client).await.ok()?;
-    let is_unknown = plan.routes.iter().all(|known| known.name != *route);
+    let is_unknown = route.as_str() != RouteName::ALL && plan.routes.iter().all(|known| known.name != *route);
     is_unknown
         .then(|| format!("Routes of the plan: {}.", join_names(plan.routes.iter().map(|known| &known.name))))
 }

@@ -123,3 +123,18 @@ fn a_close_and_a_persons_freeze_outlast_the_upgrade() {
         company.run(&format!("reserve {subject} --route chat"));
     }
 }
+
+#[test]
+fn a_freeze_that_may_miss_its_requests_says_so() {
+    let company = Company::start(PLAN);
+    has(
+        &company.run("route freeze '*' --tenant lab --label key=nobody --reason r").stderr,
+        "no key has the id",
+    );
+    company.write("dry.yaml", &PLAN.replace("name: chat,", "name: chat, rollout: shadow,"));
+    company.fails("plan apply dry.yaml", 3, "a dry run refuses nothing");
+    company.run("plan apply dry.yaml --force");
+    for command in ["route freeze '*' --tenant lab", "tenant close lab"] {
+        has(&company.run(&format!("{command} --reason r")).stderr, "may still pass on chat");
+    }
+}

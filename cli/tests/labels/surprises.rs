@@ -135,7 +135,7 @@ fn reopening_leaves_an_earlier_freeze_and_a_close_names_dry_runs() {
     company.fails("reserve acme --route chat", 3, "frozen");
     company.write("next.yaml", &PLAN.replace("name: chat", "name: chat, rollout: shadow"));
     company.run("plan apply next.yaml --force");
-    has(&company.run("tenant close acme --reason ended").stderr, "the route chat is in a dry run");
+    has(&company.run("tenant close acme --reason ended").stderr, "may still pass on chat");
 }
 
 #[test]

@@ -5,13 +5,16 @@ use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy, list_freeze_scopes};
 use holdfast_client::{Amounts, Client, v1};
+use holdfast_proto::ErrorReason;
 use holdfast_proto::json::words::argument;
 use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::UserId;
 use holdfast_proto::ledger::ids::{CredentialId, RouteName};
-use holdfast_proto::ledger::labels::LineageId;
-use holdfast_proto::ledger::plan::{LabelSource, Match, Plan, PlanError, TenantRecord, pattern_matches};
+use holdfast_proto::ledger::labels::{KEY, Labels, LineageId};
+use holdfast_proto::ledger::plan::{
+    LabelSource, Match, Plan, PlanError, Rollout, TenantRecord, pattern_matches,
+};
 use holdfast_proto::ledger::record::FreezeScope;
 use holdfast_proto::ledger::rules::RULES_VERSION_MAX;
 use holdfast_proto::words::Word;
@@ -60,10 +63,40 @@ pub async fn warn_of_tier(client: &Client, plan: &Plan, tenant: &str, record: &T
     warnings
 }
 
-/// A warning if the plan does not know the model or the region of a freeze, so that a typo would go unnoticed.
-pub fn warn_of_freeze(plan: &Plan, scope: &FreezeScope) -> Option<String> {
-    let warnings = [warn_of_frozen_model(plan, scope), warn_of_frozen_region(plan, scope)];
+/// A warning if a freeze may miss its requests: in a dry run, or because its model, region or key is not known.
+pub async fn warn_of_freeze(
+    client: &Client,
+    plan: &Plan,
+    scope: &FreezeScope,
+    labels: &Labels,
+) -> Option<String> {
+    let warnings = [
+        warn_of_dry_runs(plan, scope),
+        warn_of_frozen_model(plan, scope),
+        warn_of_frozen_region(plan, scope),
+        warn_of_frozen_key(client, labels).await,
+    ];
     warnings.into_iter().flatten().reduce(|first, second| format!("{first}. Also, {second}"))
+}
+
+/// A warning if a freeze or a close covers a route that is not enforced for everybody.
+pub fn warn_of_dry_runs(plan: &Plan, scope: &FreezeScope) -> Option<String> {
+    let covered =
+        plan.routes.iter().filter(|route| scope.only_route().is_none_or(|only| *only == route.name));
+    let names: Vec<&str> =
+        covered.filter(|route| route.rollout != Rollout::Enforce).map(|route| route.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "a dry run refuses nothing, so requests with a valid key may still pass on {}",
+            names.join(", ")
+        )
+    })
+}
+
+async fn warn_of_frozen_key(client: &Client, labels: &Labels) -> Option<String> {
+    let id = labels.get(KEY)?;
+    let is_unknown = client.credential(id).await.err()?.reason() == Some(ErrorReason::NotFound);
+    is_unknown.then(|| format!("no key has the id {id:?}; check its spelling"))
 }
 
 /// A warning if a key that has just been made does not work.

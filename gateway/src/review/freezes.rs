@@ -1,5 +1,5 @@
 //! Finds the freezes that a new plan ends. A freeze may name one route of the plan, and perhaps a label. It no longer stops
-//! requests that go to another route, or that lose the label.
+//! requests that go to another route or into a dry run, or that lose the label.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,14 +7,14 @@ use holdfast_client::v1;
 use holdfast_proto::convert::labels::subject_flags;
 use holdfast_proto::json::words::argument;
 use holdfast_proto::ledger::ids::RouteName;
-use holdfast_proto::ledger::plan::{Match, Plan, pattern_of};
+use holdfast_proto::ledger::plan::{Match, Plan, Rollout, pattern_of};
 
 use super::requests::{EXAMPLES_MAX, Example, examples};
 
 /// False: the freezes need not be read.
 pub(super) fn may_end_freezes(before: &Plan, after: &Plan) -> bool {
-    let old = before.routes.iter().map(|route| (&route.name, &route.matches));
-    let new = after.routes.iter().map(|route| (&route.name, &route.matches));
+    let old = before.routes.iter().map(|route| (&route.name, &route.matches, route.rollout));
+    let new = after.routes.iter().map(|route| (&route.name, &route.matches, route.rollout));
     !old.eq(new) || before.labels != after.labels
 }
 
@@ -32,7 +32,7 @@ pub(super) fn describe_ended_freezes(
         .collect();
     // Thousands of freezes may differ only in the tenant or the user.
     let mut known_routes = BTreeMap::new();
-    let mut warnings = Vec::new();
+    let mut warnings = describe_new_dry_runs(freezes, before, after);
     for freeze in freezes {
         let Some(scope) = freeze.scope.as_ref().filter(|scope| has_route(before, &scope.route)) else {
             continue;
@@ -69,6 +69,22 @@ pub(super) fn describe_ended_freezes(
         ));
     }
     warnings
+}
+
+/// A warning for each route on which a dry run begins, if a freeze covers it.
+fn describe_new_dry_runs(freezes: &[v1::FreezeInForce], before: &Plan, after: &Plan) -> Vec<String> {
+    let list_dry_runs = |plan: &Plan| -> BTreeSet<String> {
+        let routes = plan.routes.iter().filter(|route| route.rollout != Rollout::Enforce);
+        routes.map(|route| route.name.to_string()).collect()
+    };
+    let describe = |route: &String| {
+        let mut scopes = freezes.iter().filter_map(|freeze| freeze.scope.as_ref());
+        let flags = write_flags(scopes.find(|scope| scope.route == *route || scope.route == RouteName::ALL)?);
+        Some(format!(
+            "lets requests avoid all freezes and closes on the route {route:?}, such as that of{flags}: a dry run refuses nothing"
+        ))
+    };
+    list_dry_runs(after).difference(&list_dry_runs(before)).filter_map(describe).collect()
 }
 
 fn has_route(plan: &Plan, name: &str) -> bool {
@@ -144,6 +160,20 @@ mod tests {
             let warnings = describe_ended_freezes(&freezes, &plan(ALL, ""), &plan(routes, ""));
             assert_eq!(warnings.len(), usize::from(expected.is_some()), "{routes}: {warnings:?}");
             assert!(expected.is_none_or(|words| warnings[0].contains(words)), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn a_freeze_ends_where_a_dry_run_begins() {
+        let (enforced, dry) =
+            (plan(ALL, ""), plan("{ name: all, match: { route: '*' }, rollout: shadow }", ""));
+        assert!(may_end_freezes(&enforced, &dry));
+        for (route, before, count) in
+            [("*", &enforced, 1), ("all", &enforced, 1), ("gone", &enforced, 0), ("*", &dry, 0)]
+        {
+            let warnings =
+                describe_ended_freezes(&[freeze(route, None), freeze(route, Some("large"))], before, &dry);
+            assert_eq!(warnings.len(), count, "{route}: {warnings:?}");
         }
     }
 

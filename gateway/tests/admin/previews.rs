@@ -46,6 +46,8 @@ async fn a_preview_shows_the_balance_that_the_change_makes() {
             "{answer}"
         );
     }
+    let repeated = json!({"subject": subject, "grant": "1 EUR", "key": "k1", "reason": "r"});
+    company.ask(400, OPERATOR, "POST /adjustments/preview", repeated).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -238,7 +238,7 @@ impl From<&Rejection> for Failure {
         let message = match reason {
             // No limit is to blame, although the facts name one.
             Reason::Frozen => {
-                "requests of this tenant or user are frozen on this route until an operator lifts the freeze"
+                "requests of this tenant or user are frozen on this route until an operator lifts the freeze, or reopens the closed tenant"
                     .to_owned()
             }
             _ => format!("{}; {}", describe_rejection(rejection, describe_level(*level)), advise(rejection)),

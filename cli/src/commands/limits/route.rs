@@ -63,11 +63,11 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         (
             "route unfreeze",
             "no longer frozen",
-            "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their routes and labels",
+            "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their routes and labels. \
+             Only `tenant reopen` ends a close, and only `person unfreeze` the freeze of a person",
         )
     };
-    let needs_plan = scope.model.is_some() || scope.region.is_some();
-    let plan = if needs_plan { calls::read_plan_if_allowed(&client).await? } else { None };
+    let plan = calls::read_plan_if_allowed(&client).await?;
     let mut result = json::Changed::of(false, 0);
     let mut text = String::new();
     // A model may have another name in the plan's prices, so one command can affect several freezes.
@@ -85,10 +85,12 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             format!("nothing changed: {subject} was {unchanged_text}\n")
         };
     }
-    let warning = if is_freeze {
-        plan.and_then(|plan| warn_of_freeze(&plan, &scope))
-    } else {
+    let warning = if !is_freeze {
         warn_after_unfreeze(&client, &scope).await.map(|warning| format!("{warning}; lift it with --model"))
+    } else if let Some(plan) = &plan {
+        warn_of_freeze(&client, plan, &scope, &labels).await
+    } else {
+        None
     };
     warnings::show(settings, &result, warning.as_slice(), || text)
 }

@@ -167,6 +167,9 @@ impl NewAdjustment {
 }
 
 pub(super) async fn preview_adjustment(call: &Call, body: NewAdjustment) -> Answer<Balance> {
+    if body.id.is_some() || body.key.is_some() || body.epoch.is_some() {
+        return Err("a preview is for a new change in the running period: leave out id, key and epoch".into());
+    }
     let (subject, what) = body.read(&*call.require_plan().await?)?;
     preview(call, &subject, BalanceChange::Adjustment(what)).await
 }
@@ -229,10 +232,12 @@ async fn for_each_name(call: &Call, freeze: Freeze) -> Result<Vec<Freeze>, Probl
 }
 
 pub(super) async fn freeze(call: &Call, body: NewFreeze) -> Answer<Changed> {
+    let labels = fields::labels(&body.labels)?;
     let (freeze, client) = read_freeze(call, body)?;
-    let needs_plan = freeze.scope.model.is_some() || freeze.scope.region.is_some();
-    let plan = if needs_plan { call.plan().await? } else { None };
-    let warning = plan.and_then(|(_, plan)| effects::warn_of_freeze(&plan, &freeze.scope));
+    let warning = match call.plan().await? {
+        Some((_, plan)) => effects::warn_of_freeze(&call.client, &plan, &freeze.scope, &labels).await,
+        None => None,
+    };
     let mut result = Changed::of(false, 0);
     for freeze in for_each_name(call, freeze).await? {
         let answer = client.freeze(&freeze).await?;

@@ -1,9 +1,10 @@
 //! `holdfast tenant close` and `holdfast tenant reopen`.
 
 use holdfast_client::{Client, CloseError};
+use holdfast_gateway::review::effects::warn_of_dry_runs;
 use holdfast_gateway::review::twins;
 use holdfast_ledger::ids::TenantId;
-use holdfast_ledger::plan::Rollout;
+use holdfast_ledger::record::FreezeScope;
 use holdfast_proto::json;
 
 use crate::calls::{self, named_actor, read_active_plan};
@@ -31,10 +32,7 @@ pub async fn close(settings: &Settings, client: &Client, Args { tenant, reason }
     }
     let plan = read_active_plan(client).await?;
     let mut notes = Vec::from_iter(warnings::unknown_tenant(client, &plan, tenant.as_str()).await);
-    let dry_runs = plan.routes.iter().filter(|route| route.rollout != Rollout::Enforce);
-    notes.extend(dry_runs.map(|route| {
-        format!("the route {} is in a dry run, which refuses nothing; only the removal of the keys has an effect there", route.name)
-    }));
+    notes.extend(warn_of_dry_runs(&plan, &FreezeScope::of_close(tenant.clone())));
     let closed = client.close_tenant(&plan, &tenant, &named_actor()?, &reason).await;
     let (was_open, keys) = closed.map_err(|error| match error {
         CloseError::Close(error) => calls::failure(&what, error),
