@@ -197,8 +197,17 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
 ];
 
 /// Operations that change nothing, though they are no `GET`.
-const QUESTIONS: [&str; 7] =
-    ["explain", "checkKeyFile", "checkPlan", "editPlan", "diffPlan", "testUpstream", "audit"];
+const QUESTIONS: [&str; 9] = [
+    "explain",
+    "previewAmount",
+    "previewAdjustment",
+    "checkKeyFile",
+    "checkPlan",
+    "editPlan",
+    "diffPlan",
+    "testUpstream",
+    "audit",
+];
 
 /// Makes what an operation needs for one subject. Returns the text for `$ID`.
 async fn prepare(company: &Company, operation: &str, (tenant, user): (&str, &str), number: u32) -> String {

@@ -6,6 +6,8 @@
 #![allow(unexpected_cfgs)]
 
 mod log;
+#[cfg(not(before_0_4_0))]
+mod recorded;
 mod sum;
 
 #[allow(dead_code)]
@@ -14,9 +16,6 @@ mod epochs;
 #[allow(dead_code)]
 #[path = "../../../ledger/tests/model/plans.rs"]
 mod plans;
-#[cfg(not(before_0_4_0))]
-#[path = "../../../ledger/tests/model/reverse/recorded.rs"]
-mod recorded;
 
 #[cfg(not(before_0_2_0))]
 use holdfast_ledger::rules::RULES_VERSION_MAX;
