@@ -320,7 +320,20 @@ pub struct Report {
     pub key: Option<IdempotencyKey>,
 }
 
+/// This prefix and a reservation's id form the idempotency key of the report that books its late usage.
+const LATE_KEY_PREFIX: &str = "late.";
+
 impl Report {
+    /// The key of the report that books what the end of a reservation has not booked. All gateways derive the same one.
+    pub fn late_key(id: ReservationId) -> Option<IdempotencyKey> {
+        format!("{LATE_KEY_PREFIX}{id}").parse().ok()
+    }
+
+    /// The reservation whose late key this is.
+    pub fn find_late_id(key: &IdempotencyKey) -> Option<ReservationId> {
+        key.as_str().strip_prefix(LATE_KEY_PREFIX)?.parse().ok()
+    }
+
     /// The usage that is booked: the units of which something was used.
     pub fn used(&self) -> Amounts {
         let mut used = self.request.amounts_asked();

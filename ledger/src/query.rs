@@ -149,6 +149,8 @@ pub struct QuotaLine {
     pub frozen: bool,
     /// Whether the tenant is closed.
     pub closed: bool,
+    /// Whether freezes cover all of its requests.
+    pub stopped: bool,
     /// Whether a nearly full budget has refused a request, and has got no more since.
     pub refusing: bool,
     /// The amount of the plan or the override, if boosts, adjustments or a carried amount make `limit_amount` differ from it.

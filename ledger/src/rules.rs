@@ -40,7 +40,8 @@
 //! |   | a refusal has a wait even if that ends after the known epochs of another limit |
 //! | 17 | budgets hold the worst case of a request of unknown size; the option `needs_money`; money that a settlement leaves out
 //! |   | follows its tokens; the plan keys `unknown.only` and `from` of a price; `wait_max: 0`; rows say what was withheld;
-//! |   | freezes for all routes, closes of tenants and stops of people; a key's freezes end with it; a key's event says what has changed |
+//! |   | freezes for all routes, closes of tenants and stops of people; a key's freezes end with it; a key's event says what has changed;
+//! |   | the report of what a reservation has not held is corrected with it |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -295,6 +296,9 @@ pub(crate) const ZERO_WAITS: u32 = 17;
 
 /// A leg that gets usage back says what was withheld.
 pub(crate) const WITHHELD_IN_ROWS: u32 = 17;
+
+/// The report of what a reservation has not held is corrected with that reservation.
+pub(crate) const CORRECTED_RESTS: u32 = 17;
 
 /// A freeze may be for all routes, and has a kind.
 pub(crate) const FREEZE_KINDS: u32 = 17;

@@ -48,7 +48,7 @@ pub fn is_spent(row: &v1::QuotaLine, requested: Amounts) -> bool {
 pub enum Blockage {
     /// The tenant is closed.
     Closed,
-    /// A freeze covers all of the requests, or some.
+    /// Freezes cover all of the requests.
     Frozen,
     /// The balance is in debt.
     Debt,
@@ -64,7 +64,7 @@ impl Blockage {
         if row.shadow {
             return None;
         }
-        if row.frozen {
+        if row.stopped {
             return Some(if row.closed { Blockage::Closed } else { Blockage::Frozen });
         }
         if row.suspended {

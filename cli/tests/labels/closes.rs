@@ -137,4 +137,20 @@ fn a_freeze_that_may_miss_its_requests_says_so() {
     for command in ["route freeze '*' --tenant lab", "tenant close lab"] {
         has(&company.run(&format!("{command} --reason r")).stderr, "may still pass on chat");
     }
+    assert!(!company.run("key create late --tenant lab").stderr.contains("refused"));
+}
+
+#[test]
+fn a_balance_refuses_only_if_all_of_its_requests_are_frozen() {
+    let company = Company::start(PLAN);
+    add_route(&company);
+    for (freeze, refuses) in
+        [("'*' --model large", json!(null)), ("chat", json!(null)), ("new", json!("frozen"))]
+    {
+        company.run(&format!("route freeze {freeze} --tenant lab --reason r"));
+        let quota = company.json("quota lab");
+        let balance =
+            quota["limits"].as_array().unwrap().iter().find(|row| row["level"] == "tenant").unwrap();
+        assert_eq!((&balance["frozen"], &balance["refuses"]), (&json!(true), &refuses), "{freeze}");
+    }
 }

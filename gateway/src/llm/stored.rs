@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::body::{Body, FILE_IDS, KeyPath, OBJECT_IDS, is_address_member};
+use super::body::{Body, FILE_IDS, KeyPath, OBJECT_IDS, is_address_member, is_picture_address_member};
 use super::json::{elements, find_members, members};
 use super::{Api, Form};
 
@@ -26,6 +26,10 @@ pub(super) const STORED_PROMPTS: [&str; 2] = ["previous_response_id", "conversat
 
 /// An item of the input with an id and with none of these is one that the provider looks up.
 const ITEM_CONTENTS: [&str; 5] = ["content", "encrypted_content", "output", "arguments", "input"];
+
+/// Endings of documents, sounds and videos. Some providers also accept those in the place of a picture.
+const DOCUMENT_ENDINGS: [&str; 14] =
+    ["pdf", "txt", "md", "csv", "docx", "xlsx", "pptx", "mp3", "m4a", "wav", "ogg", "mp4", "mov", "webm"];
 
 /// Levels of objects and lists that are searched. No API has a file below the eighth.
 const DEPTH_MAX: usize = 16;
@@ -73,12 +77,16 @@ impl<'a> Member<'a, '_> {
 
     /// Whether it names a file by its id or its address, other than a picture.
     fn links_document(&self) -> bool {
-        let is_address = || {
-            let address = serde_json::from_str::<String>(self.value).unwrap_or_default();
-            address.contains("://") && !address.starts_with("data:")
+        let read_address = || {
+            let address = serde_json::from_str::<String>(self.value).ok()?;
+            (address.contains("://") && !address.starts_with("data:")).then_some(address)
         };
+        if is_picture_address_member(self.parent, self.key) {
+            return read_address().is_some_and(|address| has_document_ending(&address));
+        }
         let is_id = FILE_IDS.contains(&self.key) && self.value.starts_with('"');
-        !self.is_in_picture && (is_id || (is_address_member(self.parent, self.key) && is_address()))
+        !self.is_in_picture
+            && (is_id || (is_address_member(self.parent, self.key) && read_address().is_some()))
     }
 
     /// Whether it names content that the provider fetches, other than a picture.
@@ -96,6 +104,12 @@ impl<'a> Member<'a, '_> {
             _ => false,
         }
     }
+}
+
+/// A provider may go by the end of the path, or by the end of the whole address.
+fn has_document_ending(address: &str) -> bool {
+    let mut endings = address.split(['?', '#']).filter_map(|part| part.rsplit_once('.'));
+    endings.any(|(_, ending)| DOCUMENT_ENDINGS.iter().any(|known| ending.eq_ignore_ascii_case(known)))
 }
 
 impl Body {

@@ -110,12 +110,16 @@ pub async fn warn_of_stopped_key(client: &Client, id: &CredentialId) -> Option<S
     }
     let freeze = key.freeze?;
     let why = match freeze.kind() {
-        v1::FreezeKind::Close => "its tenant is closed".to_owned(),
-        v1::FreezeKind::Person => "its user is frozen or removed".to_owned(),
-        v1::FreezeKind::Unspecified if freeze.route == RouteName::ALL => "a freeze stops it".to_owned(),
-        v1::FreezeKind::Unspecified => format!("a freeze stops it on the route {:?}", freeze.route),
+        v1::FreezeKind::Close => "its tenant is closed",
+        v1::FreezeKind::Person => "its user is frozen or removed",
+        v1::FreezeKind::Unspecified => "a freeze stops it",
     };
-    Some(format!("requests with this key are refused, because {why}"))
+    let place = if freeze.route == RouteName::ALL {
+        String::new()
+    } else {
+        format!(" on the route {:?}", freeze.route)
+    };
+    Some(format!("requests with this key are refused{place}, because {why}"))
 }
 
 /// A warning if the running period of a budget has less than the amount that has just been set. `after` is its balance.

@@ -132,25 +132,41 @@ async fn units_that_were_not_held_are_booked_once_with_and_without_the_ledger() 
             .await,
         );
     }
-    for (step, body) in [
-        ("settle", json!({"used": {"tokens": 30}, "estimated": true})),
-        ("correct", json!({"used": {}, "added": {"tokens": 4}})),
-    ] {
+    for (step, estimated, tokens) in [("settle", json!({"estimated": true}), 40), ("correct", json!({}), 34)]
+    {
+        let body = |tokens: u64| {
+            let mut body = estimated.clone();
+            body["used"] = json!({"tokens": tokens});
+            body
+        };
         for gateway in [&first, &first, &other] {
-            with(200, &post(gateway, "acme/ada", live, step, body.clone()).await);
+            with(200, &post(gateway, "acme/ada", live, step, body(tokens)).await);
         }
+        with(409, &post(&other, "acme/ada", live, step, body(1)).await);
+        assert_eq!(world.used("acme", "tokens").await, tokens);
     }
-    for wrong in [json!({"used": {"tokens": 70}}), json!({"used": {}, "added": {"requests": 1}})] {
-        assert!(post(&first, "acme/ada", live, "correct", wrong).await.status.is_client_error());
+    // An estimate may lack the unit, or be corrected to nothing. An exact settlement stays.
+    for (settled, corrected, status) in [
+        (json!({"used": {}, "estimated": true}), 6, 200),
+        (json!({"used": {"micros": 9}, "estimated": true}), 60, 200),
+        (json!({"used": {"tokens": 9}, "estimated": true}), 0, 200),
+        (json!({"used": {}, "estimated": true}), 0, 200),
+        (json!({"used": {"tokens": 100}}), 1, 409),
+    ] {
+        let id = new_id(&world);
+        let body = json!({"route": "chat", "amounts": {"requests": 1}, "start": {}});
+        with(200, &reserve(&first, "acme/ada", id, body).await);
+        with(200, &post(&first, "acme/ada", id, "settle", settled).await);
+        with(status, &post(&other, "acme/ada", id, "correct", json!({"used": {"tokens": corrected}})).await);
     }
-    assert_eq!(world.used("acme", "tokens").await, 34);
+    assert_eq!(world.used("acme", "tokens").await, 200);
 
     world.cluster.stop(0);
     assert!(is_kept(&hasty, "acme/ada", late, 500).await);
     drop(hasty);
     world.cluster.start(0);
     until_nothing_waits(&world.gateway("c", |_| {}).await).await;
-    assert_eq!(world.used("acme", "tokens").await, 534);
+    assert_eq!(world.used("acme", "tokens").await, 700);
     world.audit().await;
 }
 

@@ -119,7 +119,7 @@ impl Book {
 }
 
 /// The usage after a correction, per unit that was reserved: as reported, else as estimated. Slots are never corrected.
-fn corrected_amounts(
+pub(super) fn corrected_amounts(
     row: &BookReservation,
     before: &Amounts,
     reported: &Amounts,

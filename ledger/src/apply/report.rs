@@ -3,19 +3,24 @@
 //!
 //! The book stores it as a reservation that held 0 and was settled at once. So a repeated report, its receipt and a breach work as
 //! they do for a settlement.
+//!
+//! A report with a [late key](Report::late_key) books what its reservation has not held. It shares that reservation's fate: if the
+//! settlement is an estimate, so is the report, and after the correction a second report replaces it.
 
 use std::sync::Arc;
 
-use crate::answer::{Refusal, Tier};
+use crate::answer::{Estimate, Refusal, Tier};
 use crate::apply::context::CommandContext;
+use crate::apply::correct::corrected_amounts;
 use crate::apply::{CommandOutcome, invalid};
-use crate::book::{Admission, Book, Ceiling, HoldTimes, Legs, Path};
+use crate::book::{Admission, Book, BookReservation, Ceiling, HoldTimes, IdRow, Legs, Path};
 use crate::command::{Report, Reserve, Sender};
 use crate::ids::OperationId;
 use crate::record::Lane;
-use crate::rules::OPERATOR_REPORTS;
+use crate::rules::{CORRECTED_RESTS, OPERATOR_REPORTS};
 use crate::shadow::{ShadowDecision, Undecided};
-use crate::unit::Amounts;
+use crate::unit::{Amounts, Unit};
+use crate::usage::Details;
 
 impl Book {
     pub(super) fn apply_report(
@@ -33,8 +38,26 @@ impl Book {
             request_digest: context.labels.named.digest_with(report.digest()),
             key,
         };
-        if let Some(found) = self.find_by_id_or_key(&reserve) {
-            return self.repeat_reserve(found, &reserve, false);
+        let settled = self.find_settlement_of(report);
+        match (self.find_by_id_or_key(&reserve), &settled) {
+            (Some(IdRow::Reservation(row_index)), Some((_, settled))) => {
+                return self.repeat_rest(row_index, settled, report, context.details);
+            }
+            (Some(found), _) => return self.repeat_reserve(found, &reserve, false),
+            (None, Some((row_index, _))) if report.used().is_empty() => {
+                return Ok(CommandOutcome::Reservation(*row_index));
+            }
+            (None, _) => {}
+        }
+        let mut used = report.used();
+        let estimated = settled.filter(|(_, row)| row.estimate() == Some(&Estimate::default()));
+        if let Some((_, settled)) = &estimated {
+            // The correction may state a unit that the estimate lacks.
+            for unit in
+                [Unit::Tokens, Unit::Micros].into_iter().filter(|unit| settled.reserved.get(*unit).is_none())
+            {
+                used.set(unit, used.get(unit).or(Some(0)));
+            }
         }
         self.check_id_is_fresh(id)?;
         self.check_ceiling(Ceiling::Reservations, Some(&report.request.tenant))?;
@@ -44,15 +67,52 @@ impl Book {
         }
         let operation = id.to_string().parse().map_err(|error| invalid("id", format!("{error}")))?;
         self.with_path(&report.request, &context.options.other_names, context.labels, |book, path| {
-            book.report_on_path(path, &reserve, report.used(), operation, context)
+            book.report_on_path(path, &reserve, (used, estimated.is_some()), operation, context)
         })
+    }
+
+    /// The caller's settled reservation whose late key a report has, with its row index.
+    fn find_settlement_of(&self, report: &Report) -> Option<(u32, BookReservation)> {
+        let id = Report::find_late_id(report.key.as_ref()?)
+            .filter(|_| self.header.rules_version >= CORRECTED_RESTS)?;
+        let (row_index, row) = self.require_reservation(id).ok()?;
+        let is_settled = row.ended.is_some() && row.operation.is_some();
+        (is_settled && is_of_subject(&row, report) && !row.is_run_by_gateway()).then_some((row_index, row))
+    }
+
+    /// Answers a second report of what a reservation has not held. Only its usage is compared, because another gateway may
+    /// know fewer of the request's names.
+    fn repeat_rest(
+        &mut self,
+        row_index: u32,
+        settled: &BookReservation,
+        report: &Report,
+        details: &Details,
+    ) -> Result<CommandOutcome, Refusal> {
+        let (_, row) = self.require_reservation(self.reservations.get(row_index).id)?;
+        let conflict = Refusal::Conflict { state: self.current_state(&row) };
+        let is_rest =
+            row.extras.as_ref().is_some_and(|extras| extras.reported) && is_of_subject(&row, report);
+        let Some(before) = row.ended.as_ref().filter(|_| is_rest).map(|ended| ended.actual) else {
+            return Err(conflict);
+        };
+        let Ok(actual) = corrected_amounts(&row, &before, &report.request.amounts) else {
+            return Err(conflict);
+        };
+        if actual == before {
+            Ok(CommandOutcome::Reservation(row_index))
+        } else if settled.estimate().is_some_and(|estimate| estimate.correction.is_some()) {
+            self.correct_usage(row_index, row, actual, details)
+        } else {
+            Err(conflict)
+        }
     }
 
     fn report_on_path(
         &mut self,
         path: &mut Path,
         reserve: &Reserve,
-        used: Amounts,
+        (used, is_estimate): (Amounts, bool),
         operation: OperationId,
         context: &CommandContext<'_>,
     ) -> Result<CommandOutcome, Refusal> {
@@ -87,6 +147,7 @@ impl Book {
         };
         let mut row = self.new_reservation(path, reserve, admission);
         row.extras_mut().reported = true;
+        row.extras_mut().estimate = is_estimate.then(Estimate::default);
         if self.header.rules_version >= OPERATOR_REPORTS
             && let Some(Sender::Operator(actor)) = context.sender
         {
@@ -97,4 +158,9 @@ impl Book {
         let row_index = self.store_new_reservation(&row);
         Ok(self.book_usage(row_index, &mut row, &mut legs, used, None, context.details))
     }
+}
+
+fn is_of_subject(row: &BookReservation, report: &Report) -> bool {
+    let subject = &row.hold.subject;
+    subject.tenant == report.request.tenant && subject.user == report.request.user
 }

@@ -24,7 +24,7 @@ convert! {
     QuotaLine <=> QuotaLine {
         limit as limit_id, level, unit, user, route, model, region, labels, lane as shadow, used, held,
         in_shards, disputed, limit_amount as limit, remaining, ratio_ppm, tier, debt, suspended, frozen,
-        closed, refusing, amount,        reset_at_ms, generation, epoch_start_ms, boosts;
+        closed, stopped, refusing, amount, reset_at_ms, generation, epoch_start_ms, boosts;
         encode { unit_name: None }
     }
     Boost <=> RunningBoost { id, amount, until_ms }

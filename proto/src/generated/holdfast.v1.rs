@@ -1410,6 +1410,9 @@ pub struct QuotaLine {
     /// The amount of the plan or the override, if boosts, adjustments or a carried amount make `limit` differ from it.
     #[prost(uint64, optional, tag = "38")]
     pub amount: ::core::option::Option<u64>,
+    /// Freezes cover all requests that it counts. `frozen` is set too.
+    #[prost(bool, tag = "39")]
+    pub stopped: bool,
 }
 /// Generated client implementations.
 pub mod quotas_client {

@@ -827,6 +827,7 @@ impl Random {
             suspended: self.flip(),
             frozen: self.flip(),
             closed: self.flip(),
+            stopped: self.flip(),
             refusing: self.flip(),
             amount: self.maybe(Random::number),
             reset_at_ms: self.maybe(Random::number),

@@ -131,7 +131,7 @@ def test_usage_without_a_hold_is_in_the_settlement(gateway: Gateway) -> None:
         reservation.correct(units=7, micros=2)
     reserve, settle, correct = (got.document for got in gateway.got)
     assert (reserve["amounts"], settle["used"]) == ({"micros": 2}, {"tokens": 5, "micros": 1})
-    assert (correct["used"], correct["added"]) == ({"micros": 2}, {"tokens": 2})
+    assert correct["used"] == {"tokens": 7, "micros": 2}
 
 
 def test_a_settlement_that_is_refused_still_frees_the_slot(gateway: Gateway) -> None:

@@ -24,7 +24,7 @@ export interface BudgetOptions<Req, Res> {
     used?: (req: Req, res: Res) => Maybe<StatedAmounts | undefined>;
     /**
      * Which responses cost only one request, unless a usage is stated. By default those with a status from 400. The status that was
-     * sent decides, also if the response breaks off.
+     * sent decides, also if the response breaks off. If the caller has left before, only a status from 400 to 498 can be free.
      */
     free?: (status: number) => boolean;
     /**

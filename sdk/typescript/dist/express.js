@@ -33,7 +33,7 @@ export function budget(client, options) {
             // Read at once: a handler may still respond after its caller has left.
             const status = res.headersSent ? res.statusCode : undefined;
             const settle = async () => {
-                await reportUsage(client, held, latest(), req, res, status, (used) => held.settle(used));
+                await reportUsage(client, held, latest(), req, res, status ?? findLateRefusal(res), (used) => held.settle(used));
                 await held.end();
             };
             if (res.writableEnded || held.isEnding)
@@ -108,6 +108,10 @@ export function budget(client, options) {
             finishOnce();
         next();
     };
+}
+/** The status by which a handler has refused a request after a hang-up. One from 499 on may be the effect of the hang-up. */
+function findLateRefusal({ statusCode }) {
+    return statusCode >= 400 && statusCode < 499 ? statusCode : undefined;
 }
 /** Whether the handler ends the response in time. False also if it leaves a body without an end. */
 function endsWithin(ms, ended, quiet) {

@@ -30,7 +30,7 @@ export interface BudgetOptions<Req, Res> {
   used?: (req: Req, res: Res) => Maybe<StatedAmounts | undefined>;
   /**
    * Which responses cost only one request, unless a usage is stated. By default those with a status from 400. The status that was
-   * sent decides, also if the response breaks off.
+   * sent decides, also if the response breaks off. If the caller has left before, only a status from 400 to 498 can be free.
    */
   free?: (status: number) => boolean;
   /**
@@ -92,7 +92,7 @@ export function budget<Req extends object, Res extends ServerResponse>(
       // Read at once: a handler may still respond after its caller has left.
       const status = res.headersSent ? res.statusCode : undefined;
       const settle = async (): Promise<void> => {
-        await reportUsage(client, held, latest(), req, res, status, (used) => held.settle(used));
+        await reportUsage(client, held, latest(), req, res, status ?? findLateRefusal(res), (used) => held.settle(used));
         await held.end();
       };
       if (res.writableEnded || held.isEnding) return settle();
@@ -157,6 +157,11 @@ export function budget<Req extends object, Res extends ServerResponse>(
     if (hadLeft) finishOnce();
     next();
   };
+}
+
+/** The status by which a handler has refused a request after a hang-up. One from 499 on may be the effect of the hang-up. */
+function findLateRefusal({ statusCode }: ServerResponse): number | undefined {
+  return statusCode >= 400 && statusCode < 499 ? statusCode : undefined;
 }
 
 /** Whether the handler ends the response in time. False also if it leaves a body without an end. */

@@ -23,10 +23,8 @@ export class Reservation implements AsyncDisposable {
   /** Whether an earlier request with the same idempotency key made the reservation. Then the client does not end it by itself. */
   readonly isRepeated: boolean;
   readonly #client: Client;
-  /** The settled usage of units that are not held. The gateway books it as a report, which no receipt shows. */
-  #unheld: NumbersDocument | undefined;
-  /** What a correction has added to it. */
-  #unheldLater: NumbersDocument = {};
+  /** The tokens that were booked last. If they are not held, no receipt shows them. */
+  #bookedTokens = 0;
   #receipt: Receipt;
   /** The last end that the program has asked for, unless the ledger refused it. */
   #ending: (() => Promise<Receipt>) | undefined;
@@ -77,7 +75,7 @@ export class Reservation implements AsyncDisposable {
   /** How much of the plan's own unit was booked. Null until the reservation is settled. */
   get usedUnits(): Amount | null {
     const { actual } = this.#receipt;
-    return actual ? (actual.tokens ?? Number(this.#unheld?.["tokens"] ?? 0) + Number(this.#unheldLater["tokens"] ?? 0)) : null;
+    return actual ? (actual.tokens ?? this.#bookedTokens) : null;
   }
 
   /** Whether the program has ended the reservation, or tries to. @internal */
@@ -122,7 +120,7 @@ export class Reservation implements AsyncDisposable {
     await this.#client.background.end(this.id, this.#estimate);
   }
 
-  /** In an estimate, a unit that is not named would count as held. So this names what a settlement would book for it. */
+  /** In an estimate or its correction, a unit that is not named would count as held. So this names what a settlement would book for it. */
   #complete(used: NumbersDocument): NumbersDocument {
     const [tokens, micros] = [BigInt(this.#receipt.reserved.tokens ?? 0), BigInt(this.#receipt.reserved.micros ?? 0)];
     const inProportion = tokens > 0n ? (micros * BigInt(used["tokens"] ?? 0) + tokens - 1n) / tokens : 0n;
@@ -204,27 +202,18 @@ export class Reservation implements AsyncDisposable {
   async #replaceEstimate(settlement: Change): Promise<Receipt> {
     // The estimate may not have reached the ledger yet.
     if (!hasEnded(this.state)) await this.#estimate?.();
-    const receipt = await this.#change("correct", { ...settlement, estimated: undefined });
+    const used = settlement.estimated ? settlement.used : this.#complete(settlement.used ?? {});
+    const receipt = await this.#change("correct", { ...settlement, used, estimated: undefined });
     this.#isLeft = true;
     return receipt;
   }
 
-  /** The gateway books units that are not held as a report. A correction can only add to that, and must know it. */
   async #change(step: string, document: Change): Promise<Receipt> {
-    const used = { ...document.used };
-    const units = (["tokens", "micros"] as const).filter((unit) => used[unit] && this.#receipt.reserved[unit] === undefined);
-    if (units.length > 0) this.#client.warnOfUnheld();
-    const added: Partial<Record<string, bigint>> = {};
-    for (const unit of step === "correct" && this.#unheld ? units : []) {
-      const more = BigInt(used[unit] ?? 0) - BigInt(this.#unheld?.[unit] ?? 0);
-      if (more < 0n) continue;
-      added[unit] = more;
-      delete used[unit];
-    }
-    const isAdding = Object.keys(added).length > 0;
-    const receipt = await this.#send(step, isAdding ? { ...document, used, added: usageDocument(added) } : document);
-    if (isAdding) this.#unheldLater = usageDocument(added);
-    if (step === "settle") this.#unheld = Object.fromEntries(Object.entries(used).filter(([unit]) => units.some((other) => other === unit)));
+    const { used = {} } = document;
+    const isUnheld = (unit: "tokens" | "micros"): boolean => Boolean(used[unit]) && this.#receipt.reserved[unit] === undefined;
+    if (isUnheld("tokens") || isUnheld("micros")) this.#client.warnOfUnheld();
+    const receipt = await this.#send(step, document);
+    this.#bookedTokens = Number(used["tokens"] ?? this.#bookedTokens);
     return receipt;
   }
 

@@ -239,13 +239,12 @@ test("an answer for another request is not accepted", async (t) => {
   assert.equal((await balances.client.balance(7)).used, 7);
 });
 
-test("usage without a hold is in the settlement, and a correction has only what it adds", async (t) => {
+test("usage without a hold is in the settlement, and in its correction", async (t) => {
   const { client, requests } = await world(t);
   const reservation = await client.reserve(7, "http", { units: 599.5 }, { user: 8n });
   await reservation.settle({ units: 5, micros: 9 }, { estimated: true });
   await reservation.correct({ units: 6, micros: 12 });
-  assert.deepEqual(requests.map(({ body }) => body.amounts ?? body.used), [{ tokens: 600 }, { tokens: 5, micros: 9 }, { tokens: 6 }]);
-  assert.deepEqual(requests[2].body.added, { micros: 3 });
+  assert.deepEqual(requests.map(({ body }) => body.amounts ?? body.used), [{ tokens: 600 }, { tokens: 5, micros: 9 }, { tokens: 6, micros: 12 }]);
 });
 
 test("after an outage has begun a reserve gets one attempt, but overload is no outage", async (t) => {

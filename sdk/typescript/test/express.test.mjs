@@ -209,15 +209,17 @@ test("a free response costs one request, unless a usage is stated", async (t) =>
   }
 });
 
-test("a caller that hangs up before a free response pays the hold", async (t) => {
-  const events = new EventEmitter();
-  const found = await world(t, { handler: (_req, res) => events.emit("handled", res.status(500)) });
-  const request = get(found.address).on("error", () => {});
-  const [res] = await once(events, "handled");
-  res.once("close", () => res.end());
-  request.destroy();
-  await once(res, "close");
-  assert.deepEqual(await settled(found), [HELD]);
+test("after a hang-up, a refusal is free, but an error that it may have caused is not", async (t) => {
+  for (const [status, cost] of [[404, { used: { requests: 1 } }], [499, HELD], [500, HELD]]) {
+    const events = new EventEmitter();
+    const found = await world(t, { handler: (_req, res) => events.emit("handled", res) });
+    const request = get(found.address).on("error", () => {});
+    const [res] = await once(events, "handled");
+    res.once("close", () => res.status(status).end());
+    request.destroy();
+    await once(res, "close");
+    assert.deepEqual(await settled(found), [cost]);
+  }
 });
 
 test("float noise is not rounded up", async (t) => {

@@ -68,8 +68,6 @@ pub(super) struct Settlement {
 #[serde(deny_unknown_fields)]
 pub(super) struct Correction {
     pub(super) used: Amounts,
-    /// Tokens or money that the reservation has not held, beyond those of the settlement
-    pub(super) added: Option<Amounts>,
     /// For the log of the gateway
     #[schemars(length(min = 1, max = 256))]
     pub(super) reason: Option<String>,

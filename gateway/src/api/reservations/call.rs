@@ -13,10 +13,10 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use holdfast_client::admission::engine::link::ledger_breaker::CallBarrier;
-use holdfast_client::admission::engine::reports::is_late_key;
 use holdfast_client::{CallError, Client, Decided, Done, ErrorReason, Failure, v1};
 use holdfast_proto::json::{Limit, Tombstone};
 use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::command::Report;
 use holdfast_proto::ledger::ids::IdempotencyKey;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Body as _;
@@ -146,7 +146,7 @@ impl Call {
     /// ledger, its hash is used.
     pub(super) fn key(&self, of_body: Option<IdempotencyKey>) -> Result<Option<IdempotencyKey>, ErrorAnswer> {
         let key = if of_body.is_some() { of_body } else { self.key_of_header()? };
-        if key.as_ref().is_some_and(|key| is_late_key(key.as_str())) {
+        if key.as_ref().and_then(Report::find_late_id).is_some() {
             return Err(problem::invalid(
                 "keys of the form late.ID belong to the gateway; choose another key",
             ));

@@ -27,9 +27,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use holdfast_client::core::OperationEnd;
-use holdfast_client::{
-    Amounts, CallError, Client, Command, Decided, Details, Done, State, Unknown, operation_of, v1,
-};
+use holdfast_client::{CallError, Client, Command, Decided, Details, Done, State, Unknown, operation_of, v1};
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::ledger::command::{Renew, Settle, Start};
 use holdfast_proto::ledger::ids::{ModelName, OperationId, TenantId, UserId};
@@ -301,24 +299,18 @@ async fn renew(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer> 
 
 /// `POST /v1/reservations/{id}/correct`
 async fn correct(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer> {
-    let Correction { used, added, reason, details } = read(&call.body)?;
+    let Correction { mut used, reason, details } = read(&call.body)?;
     let mut details = call.details(details, &used.0)?;
-    let mut added = added.map_or(Amounts::NONE, |added| added.0);
     let reason = reason.as_deref().map(checked_reason).transpose();
     let reason = reason.map_err(|error| invalid(error.to_string()))?;
     if let Some(shard_reservation) = call.find_on_shard(id).await {
         return Err(from_call_error(shard_reservation.not_correctable()));
     }
     let owner = call.require_ownership(id).await?;
-    let unheld = Unheld::split_off(id, &owner.reserved, &mut added, &mut details);
-    if let Some((unit, _)) = added.iter().next() {
-        return Err(invalid(format!(
-            "added may only have tokens or micros that were not held; state {unit} in used"
-        )));
-    }
+    let unheld = Unheld::split_off_correction(id, &owner.reserved, &mut used.0, &mut details);
     let client = call.client().with_details(details);
     let decided = call.ask(client.correct_by_id(id, used.0)).await.map_err(from_call_error)?;
-    call.report_unheld(&decided, owner.original, unheld.map(|unheld| unheld.of_correction(id))).await?;
+    call.report_unheld(&decided, owner.original, unheld).await?;
     tracing::debug!(%id, reason, "a caller has corrected its settlement");
     Ok(call.answer(&decided))
 }
@@ -359,7 +351,12 @@ impl Call {
     ) -> Result<(), ErrorAnswer> {
         let (Done::Receipt(receipt), Some(unheld)) = (&decided.done, unheld) else { return Ok(()) };
         let original = original.map(|original| self.as_report(original));
-        let is_booked = self.api.reports.report_unheld(receipt, original.as_ref(), unheld).await;
+        let is_booked = self
+            .api
+            .reports
+            .report_unheld(receipt, original.as_ref(), unheld)
+            .await
+            .map_err(from_call_error)?;
         is_booked.ok_or_else(|| problem::unknown_outcome("the units that were not held are not booked yet"))
     }
 

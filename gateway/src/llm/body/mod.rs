@@ -23,7 +23,7 @@ use super::size::Size;
 use crate::limits::BODY_FIELDS_MAX;
 
 pub(crate) use key_paths::KeyPath;
-pub(super) use scan::{FILE_IDS, OBJECT_IDS, is_address_member};
+pub(super) use scan::{FILE_IDS, OBJECT_IDS, is_address_member, is_picture_address_member};
 
 /// A value of this size is not copied when the body is written. Smaller ones cost less to copy than to send apart.
 const PIECE_BYTES_MIN: usize = 4 << 10;

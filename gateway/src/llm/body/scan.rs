@@ -20,6 +20,12 @@ pub(crate) const OBJECT_IDS: [(&str, &str); 2] =
 /// Whether a member may have the address of a document, a sound or a video. `parent` is the key of its object.
 pub(crate) fn is_address_member(parent: &str, key: &str) -> bool {
     matches!((parent, key), ("source" | "video_url" | "audio_url", "url") | (_, "file_url" | "file_data"))
+        || is_picture_address_member(parent, key)
+}
+
+/// Whether a member is meant for the address of a picture.
+pub(crate) fn is_picture_address_member(parent: &str, key: &str) -> bool {
+    matches!((parent, key), ("image_url", "url") | (_, "image_url"))
 }
 
 /// Levels of lists and objects in a field. serde_json measures up to 127.
@@ -164,7 +170,9 @@ impl<'a> Scan<'a> {
             scan.has_file_id |=
                 FILE_IDS.contains(&name.as_ref()) || OBJECT_IDS.iter().any(|(key, _)| *key == name);
             let first = scan.peek()?;
-            scan.may_have_address |= is_address_member(parent, &name) && !scan.rest().starts_with(b"\"data:");
+            scan.may_have_address |= is_address_member(parent, &name)
+                && !scan.rest().starts_with(b"\"data:")
+                && !scan.rest().starts_with(b"{");
             let start = scan.at;
             let inner = scan.value(&name, Level { is_outer: false, ..level })?;
             size.add(&name, inner);

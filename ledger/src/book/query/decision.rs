@@ -307,7 +307,7 @@ impl Book {
         let decision_of_limit =
             judge([balance.to_request()].into_iter(), None, now_ms, &self.header, &self.calendars);
         let mut line = self.build_quota(&balance.lineage, balance.held_before, now_ms);
-        line.frozen |= self.is_other_name_frozen(key, other_names.iter().map(|name| name.as_str()));
+        self.add_freezes_of_other_names(&mut line, key, other_names.iter().map(|name| name.as_str()));
         Some(ExplainedLimit {
             lineage: LineageId::clone(key),
             line,

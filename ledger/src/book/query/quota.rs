@@ -13,7 +13,7 @@ use crate::exact::Exact;
 use crate::ids::{LimitId, ModelName, RouteName, TenantId, UserId};
 use crate::labels::{Labels, LineageId, MODEL, REGION, ROUTE, SentLabels, join_dimensions};
 use crate::plan::OtherNames;
-use crate::plan::{LabelSource, Level, Limit, Rule};
+use crate::plan::{LabelSource, Level, Limit, Rollout, Rule};
 use crate::query::{QuerySubject, QuotaLine};
 use crate::record::{Freeze, FreezeScope, Lane, LimitKind, Lineage};
 use crate::unit::saturate;
@@ -190,7 +190,7 @@ impl Book {
                     cached_dimensions.get_or_insert_with(&dimensions).filter(|name| limit.is_keyed_by(name));
             }
             let mut quota = self.find_quota(limit, &key, now_ms)?;
-            quota.frozen |= self.is_other_name_frozen(&key, other_names.clone());
+            self.add_freezes_of_other_names(&mut quota, &key, other_names.clone());
             Some(quota)
         };
         self.list_base_lineages(subject, Lane::Enforced, true).filter_map(find_quota).collect()
@@ -296,6 +296,7 @@ impl Book {
             suspended: lineage.debt > 0,
             frozen,
             closed: frozen && key.tenant.as_ref().is_some_and(|tenant| self.find_close(tenant).is_some()),
+            stopped: frozen && self.is_stopped(key),
             refusing: lineage.is_refusing(),
             amount: amount.filter(|amount| Some(*amount) != limit_amount).map(saturate),
             reset_at_ms: reset_at(lineage, now_ms),
@@ -305,19 +306,39 @@ impl Book {
         }
     }
 
-    /// For the lineage of one model: whether a freeze of one of the model's other names covers some of its requests.
-    pub(super) fn is_other_name_frozen<'a>(
+    /// For the lineage of one model: marks its quota if one of the model's other names is frozen.
+    pub(super) fn add_freezes_of_other_names<'a>(
         &self,
+        quota: &mut QuotaLine,
         key: &LineageId,
-        mut other_names: impl Iterator<Item = &'a str>,
-    ) -> bool {
+        other_names: impl Iterator<Item = &'a str>,
+    ) {
         if self.freezes.is_empty() || key.dimensions.get(MODEL).is_none() {
-            return false;
+            return;
         }
-        other_names.any(|name| {
+        for name in other_names {
             let dimensions = key.dimensions.joined(&Labels::from_sorted([(MODEL, name)]));
-            self.is_frozen(&LineageId { dimensions, ..key.clone() })
-        })
+            let renamed = LineageId { dimensions, ..key.clone() };
+            if self.is_frozen(&renamed) {
+                quota.frozen = true;
+                quota.stopped |= self.is_stopped(&renamed);
+            }
+        }
+    }
+
+    /// Whether freezes cover all requests that the lineage counts, on every route that can refuse.
+    fn is_stopped(&self, key: &LineageId) -> bool {
+        let (Some(tenant), Some(published)) = (&key.tenant, self.plan()) else { return false };
+        let own_route = key.route();
+        let routes = published.plan.routes.iter().filter(|route| route.rollout != Rollout::Shadow);
+        let mut routes =
+            routes.filter(|route| own_route.as_ref().is_none_or(|own| *own == route.name)).peekable();
+        routes.peek().is_some()
+            && routes.all(|route| {
+                let of_route = FreezeScope::of_route(tenant.clone(), key.user.clone(), route.name.clone());
+                let request = FreezeScope { model: key.model(), region: key.region(), ..of_route };
+                self.find_widest_freeze(&request, &OtherNames::default(), &key.labels()).is_some()
+            })
     }
 
     /// Whether a freeze covers some of the requests that the lineage counts, even if only on one route or for one model.

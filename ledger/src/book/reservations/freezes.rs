@@ -3,8 +3,8 @@
 use crate::book::{Book, Path, RowKind};
 use crate::ids::{RouteName, TenantId, UserId};
 use crate::labels::Labels;
-use crate::plan::OtherNames;
-use crate::record::{Freeze, FreezeScope};
+use crate::plan::{OtherNames, Route};
+use crate::record::{Freeze, FreezeScope, Lane};
 use crate::rules::FREEZE_KINDS;
 
 impl Book {
@@ -52,17 +52,24 @@ impl Book {
             .get(&(FreezeScope::of_person(request.tenant.clone(), request.user.clone()?), Labels::NONE))
     }
 
-    /// A freeze that stops a caller on at least one route, whatever the model. One for all routes comes first.
+    /// A freeze that stops a caller, whatever the model. Its route is `*` only if the caller is stopped on all routes,
+    /// so never beside a dry run.
     pub fn find_caller_freeze(
         &self,
         tenant: &TenantId,
         user: Option<&UserId>,
         labels: &Labels,
-    ) -> Option<&Freeze> {
-        let routes = self.plan().into_iter().flat_map(|published| &published.plan.routes);
-        std::iter::once(RouteName::all()).chain(routes.map(|route| route.name.clone())).find_map(|route| {
+    ) -> Option<Freeze> {
+        let routes = &self.plan()?.plan.routes;
+        let is_enforced = |route: &&Route| route.rollout.lane(&route.name, tenant, user) == Lane::Enforced;
+        let all = routes.iter().all(|route| is_enforced(&route)).then(RouteName::all);
+        let enforced = routes.iter().filter(is_enforced).map(|route| route.name.clone());
+        all.into_iter().chain(enforced).find_map(|route| {
             let request = FreezeScope::of_route(tenant.clone(), user.cloned(), route);
-            self.find_widest_freeze(&request, &OtherNames::default(), labels)
+            let mut freeze =
+                self.show_freeze(self.find_widest_freeze(&request, &OtherNames::default(), labels)?);
+            freeze.scope.route = request.route;
+            Some(freeze)
         })
     }
 

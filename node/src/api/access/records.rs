@@ -75,7 +75,7 @@ impl Context {
         let user = self.access.spelling.optional(user.clone());
         let freeze = book.find_caller_freeze(tenant, user.as_ref(), &row.options.labels_of(&row.id));
         v1::CredentialEntry {
-            freeze: freeze.and_then(|freeze| v1::FreezeInForce::from(freeze).scope),
+            freeze: freeze.and_then(|freeze| v1::FreezeInForce::from(&freeze).scope),
             ..entry
         }
     }

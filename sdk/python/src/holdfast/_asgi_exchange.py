@@ -4,6 +4,9 @@ from collections.abc import Awaitable, Callable
 
 from ._asgi_inbox import Message
 
+REFUSALS = range(400, 499)
+"""The statuses that count after a hang-up. One from 499 on may be the effect of the hang-up."""
+
 
 class Exchange:
     """Passes on the messages of one request and its response."""
@@ -17,7 +20,7 @@ class Exchange:
         self._send = send
         self._has_response = False
         self.status: int | None = 500
-        """None if the caller has left before the response. If the application sends none, the server answers 500."""
+        """None if the caller has left before a response that is no refusal. If the application sends none, the server answers 500."""
 
     def note_disconnect(self) -> None:
         """A response that has begun keeps its status."""
@@ -33,11 +36,17 @@ class Exchange:
 
     async def send(self, message: Message) -> None:
         """The application's `send`."""
+        is_start = message["type"] == "http.response.start"
+        if is_start and message["status"] in REFUSALS:
+            self._note_status(message["status"])
         try:
             await self._send(message)
         except OSError:
             self.note_disconnect()
             raise
-        if message["type"] == "http.response.start" and self.status is not None:
-            self._has_response = True
-            self.status = message["status"]
+        if is_start and self.status is not None:
+            self._note_status(message["status"])
+
+    def _note_status(self, status: int) -> None:
+        self._has_response = True
+        self.status = status

@@ -31,8 +31,8 @@ class Held:
 
     def __init__(self, clock: Clock, receipt: Receipt, seconds: float, *, is_repeated: bool = False) -> None:
         self._clock = clock
-        self._unheld: dict[str, dict[str, int]] = {}
-        """By step, the usage of units that are not held. The gateway books it as reports, which no receipt shows."""
+        self._booked_tokens = 0
+        """The tokens that were booked last. If they are not held, no receipt shows them."""
         self._receipt = receipt
         self._seconds = seconds
         self._end: Request | None = None
@@ -88,8 +88,7 @@ class Held:
     def used_units(self) -> int | None:
         """How much of the plan's own unit was booked. None until the reservation is settled."""
         actual = self._receipt.get("actual")
-        unheld = sum(used.get("tokens", 0) for used in self._unheld.values())
-        return None if actual is None else int(actual.get("tokens", unheld))
+        return None if actual is None else int(actual.get("tokens", self._booked_tokens))
 
     @property
     def has_ended(self) -> bool:
@@ -140,20 +139,10 @@ class Held:
         members: Mapping[str, object],
         details: Details | None,
     ) -> Steps[None]:
-        """The gateway books units that are not held as a report. A correction can only add to that, and must know it."""
         held = self._receipt.get("reserved") or {}
-        unheld = {unit: used[unit] for unit in ("tokens", "micros") if used.get(unit) and unit not in held}
-        if step == "correct":
-            settled = self._unheld.get("settle")
-            unheld = {
-                unit: used.pop(unit) - settled.get(unit, 0)
-                for unit, total in unheld.items()
-                if settled is not None and total >= settled.get(unit, 0)
-            }
-            members = {**members, "added": unheld or None}
-        self._unheld[step] = unheld
-        if unheld:
+        if any(used.get(unit) and unit not in held for unit in ("tokens", "micros")):
             _warn_of_unheld()
+        self._booked_tokens = used.get("tokens", self._booked_tokens)
         return self._described(send, step, {"used": used, **members}, details)
 
     def _described(
@@ -175,7 +164,7 @@ class Held:
             yield from send(post(self.id, step, document))
 
     def _release(self) -> Steps[None]:
-        self._unheld = {}
+        self._booked_tokens = 0
         if self.state == "RESERVED":
             return self._finish(post(self.id, "release", {}))
         return self._finish(post(self.id, "settle", {"used": NOTHING}))

@@ -72,12 +72,11 @@ fn row(client: &Client, entry: &v1::CredentialEntry, last_use: &LastUse) -> [Str
 }
 
 fn describe_freeze(freeze: &v1::FreezeScope) -> String {
-    if freeze.kind() == v1::FreezeKind::Close {
-        "tenant closed".to_owned()
-    } else if freeze.route == RouteName::ALL {
-        "frozen".to_owned()
+    let what = if freeze.kind() == v1::FreezeKind::Close { "tenant closed" } else { "frozen" };
+    if freeze.route == RouteName::ALL {
+        what.to_owned()
     } else {
-        format!("frozen on {}", name(&freeze.route))
+        format!("{what} on {}", name(&freeze.route))
     }
 }
 

@@ -37,7 +37,6 @@ pub(crate) use self::lost::{LostUsage, find_first_row};
 use self::settlements::Settlements;
 pub use self::settlements::{JournalOutcome, Settlement};
 pub(crate) use self::settling::envoy_operation;
-pub use self::settling::is_late_key;
 pub use self::unheld::Unheld;
 
 use crate::admission::engine::journal::{Entry, Journal};

@@ -4,8 +4,8 @@
 //!
 //! Only the settlement of a hold that the gateway made for Envoy has the field `report` set.
 
-use holdfast_proto::ledger::command::{Settle, Start};
-use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
+use holdfast_proto::ledger::command::{Report, Settle, Start};
+use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::plan::OnUnavailable;
 
 use super::from_receipt::rebuild_request;
@@ -16,20 +16,6 @@ use crate::usage::Details;
 use crate::{
     Amounts, CallError, Command, Decided, Done, ErrorReason, FieldError, Receipt, ReservationId, State, Unit,
 };
-
-/// This prefix and a reservation's id form the idempotency key of the report that books its late usage.
-const LATE_KEY_PREFIX: &str = "late.";
-
-/// Whether gateways need this key for a late report. A caller who took it first would prevent that report.
-pub fn is_late_key(key: &str) -> bool {
-    let id = key.strip_prefix(LATE_KEY_PREFIX).and_then(|rest| rest.split('.').next());
-    id.is_some_and(|id| id.parse::<ReservationId>().is_ok())
-}
-
-/// `suffix` is empty, or begins with a dot.
-pub(super) fn late_key(id: ReservationId, suffix: &str) -> Option<IdempotencyKey> {
-    format!("{LATE_KEY_PREFIX}{id}{suffix}").parse().ok()
-}
 
 /// The operation id of all holds of Envoy. The port for Envoy may be open to everybody, so it may settle only
 /// reservations with this operation id.
@@ -179,8 +165,9 @@ impl Reports {
             self.traffic.count_reported_usage(&subject.tenant, model, used);
         }
         let original = settlement.original.as_deref().or(report.as_deref());
+        // After a conflict, the usage of an earlier settlement or of a correction counts.
         if let Some(unheld) = unheld
-            && !self.report_unheld(&receipt, original, unheld).await
+            && matches!(self.report_unheld(&receipt, original, unheld).await, Ok(false))
         {
             return Ok(Progress::Waiting);
         }
@@ -226,16 +213,18 @@ impl Reports {
         if !has_usage(&amounts) {
             return Ok(Progress::Finished);
         }
-        self.report_for_receipt(receipt, original, amounts, late_key(receipt.id, ""), origin, details).await
+        match self.report_for_receipt(receipt, original, amounts, origin, details).await {
+            Err(error) if error.reason() == Some(ErrorReason::Conflict) => Ok(Progress::Finished),
+            progress => progress,
+        }
     }
 
-    /// Books `amounts` on the limits of a reservation's request, unless a report has this key already.
+    /// Books `amounts` on the limits of a reservation's request, with its late key.
     pub(super) async fn report_for_receipt(
         &self,
         receipt: &Receipt,
         original: Option<&UsageReport>,
         amounts: Amounts,
-        key: Option<IdempotencyKey>,
         origin: Origin,
         details: &Details,
     ) -> Result<Progress, CallError> {
@@ -244,12 +233,12 @@ impl Reports {
             Some(original) => (original.named_request(), original.labels.clone()),
             None => rebuild_request(receipt, &policy)?,
         };
+        let key = Report::late_key(receipt.id);
         let mut usage = self.new_report(request.with_amounts(amounts), labels, key, origin, details.clone());
         self.drop_outdated_labels(&mut usage);
         match self.send(&usage.sender(&self.client), &usage).await {
             Err(error) if is_transient(&error) => Ok(Progress::Waiting),
-            Err(error) if error.reason() != Some(ErrorReason::Conflict) => Err(error),
-            _ => Ok(Progress::Finished),
+            booked => booked.map(|_| Progress::Finished),
         }
     }
 }

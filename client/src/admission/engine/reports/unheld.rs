@@ -2,20 +2,20 @@
 //! follow it as a report. The key of that report comes from the reservation's id, so all gateways together book it once.
 
 use holdfast_ceiling::Full;
-use holdfast_proto::ledger::ids::IdempotencyKey;
+use holdfast_proto::ledger::command::Report;
 
-use super::settling::{Progress, late_key};
+use super::settling::Progress;
 use super::{LostUsage, Origin, Reports, UsageReport};
 use crate::admission::engine::policy::NamedRequest;
 use crate::core::wallet::take_unheld;
 use crate::usage::Details;
-use crate::{Amounts, Receipt, ReservationId, SentLabels, Unit};
+use crate::{Amounts, CallError, ErrorReason, Receipt, ReservationId, SentLabels, Unit};
 
 /// The part of a stated usage that needs a report.
 pub struct Unheld {
     used: Amounts,
     details: Details,
-    key: Option<IdempotencyKey>,
+    id: ReservationId,
 }
 
 impl Unheld {
@@ -26,33 +26,49 @@ impl Unheld {
         stated: &mut Amounts,
         details: &mut Details,
     ) -> Option<Unheld> {
-        let used = take_unheld(held, stated)?;
-        let has_tokens = used.get(Unit::Tokens).is_some();
-        let details = if has_tokens { std::mem::replace(details, Details::NONE) } else { Details::NONE };
-        Some(Unheld { used, details, key: late_key(id, "") })
+        Some(Unheld::new(id, take_unheld(held, stated)?, details))
     }
 
-    /// A correction adds to the report of the settlement, so it needs a key of its own.
-    #[must_use]
-    pub fn of_correction(self, id: ReservationId) -> Unheld {
-        Unheld { key: late_key(id, ".more"), ..self }
+    /// As [`Unheld::split_off`], for a correction. There, an amount of 0 replaces an estimate too.
+    pub fn split_off_correction(
+        id: ReservationId,
+        held: &Amounts,
+        stated: &mut Amounts,
+        details: &mut Details,
+    ) -> Option<Unheld> {
+        let mut used = Amounts::NONE;
+        for unit in [Unit::Tokens, Unit::Micros].into_iter().filter(|unit| held.get(*unit).is_none()) {
+            used.set(unit, stated.get(unit));
+            stated.set(unit, None);
+        }
+        (!used.is_empty()).then(|| Unheld::new(id, used.with(Unit::Requests, 0), details))
+    }
+
+    fn new(id: ReservationId, used: Amounts, details: &mut Details) -> Unheld {
+        let has_tokens = used.get(Unit::Tokens).is_some_and(|tokens| tokens > 0);
+        let details = if has_tokens { std::mem::replace(details, Details::NONE) } else { Details::NONE };
+        Unheld { used, details, id }
     }
 }
 
 impl Reports {
     /// Books it after the ledger has taken the rest. False: the caller must try both again.
+    ///
+    /// # Errors
+    /// CONFLICT: other amounts are booked for this reservation.
     pub async fn report_unheld(
         &self,
         receipt: &Receipt,
         original: Option<&UsageReport>,
-        Unheld { used, details, key }: Unheld,
-    ) -> bool {
-        match self.report_for_receipt(receipt, original, used, key, Origin::CallerOverrun, &details).await {
-            Ok(progress) => !matches!(progress, Progress::Waiting),
+        Unheld { used, details, .. }: Unheld,
+    ) -> Result<bool, CallError> {
+        match self.report_for_receipt(receipt, original, used, Origin::CallerOverrun, &details).await {
+            Ok(progress) => Ok(!matches!(progress, Progress::Waiting)),
+            Err(error) if error.reason() == Some(ErrorReason::Conflict) => Err(error),
             Err(error) => {
                 let (id, tenant) = (Some(receipt.id.to_string()), Some(&receipt.hold.subject.tenant));
                 self.note_lost(LostUsage { used, id, tenant, ..LostUsage::default() }, &error.to_string());
-                true
+                Ok(true)
             }
         }
     }
@@ -65,8 +81,9 @@ impl Reports {
         &self,
         request: &NamedRequest,
         labels: &SentLabels,
-        Unheld { used, details, key }: Unheld,
+        Unheld { used, details, id }: Unheld,
     ) -> Result<(), Full> {
+        let key = Report::late_key(id);
         let request = request.clone().with_amounts(used);
         self.enqueue_durably(self.new_report(request, labels.clone(), key, Origin::CallerOverrun, details))
             .await

@@ -8,7 +8,7 @@ import { ask, showWarning } from "../parts/dialog.js";
 import { h, replace } from "../parts/dom.js";
 import { queryOf, sentence, whoText } from "../text/names.js";
 import { DAY_MS, HOUR_MS } from "../text/times.js";
-import { fromTyped, inMoney, isBucket, leftText, toTyped, unitName, withUnit } from "../text/units.js";
+import { fromTyped, inMoney, isBucket, isExhausted, leftText, toTyped, unitName, withUnit } from "../text/units.js";
 import { newUlid, reasonField } from "./common.js";
 
 /** @import { Line, Subject } from "../app/types.js" */
@@ -50,16 +50,16 @@ function amountField(line, label, value = "", hint = "") {
  * Whether a balance has too little for any request. A freeze is no effect of an amount.
  * @param {Line} line
  */
-const isExhausted = ({ refuses, limit }) => ["debt", "spent", "held"].includes(refuses ?? "") || (limit !== null && BigInt(limit) === 0n);
+const isBlocked = (line) => isExhausted(line) || (line.limit !== null && BigInt(line.limit) === 0n);
 
 /**
  * @param {Line} before
  * @param {Line} after
  */
 function warnOfBlock(before, after) {
-  if (!isExhausted(after)) return false;
+  if (!isBlocked(after)) return false;
   const { unit, limit, used, debt, refuses } = after;
-  const effect = isExhausted(before) ? `This leaves ${whoText(before.subject)} blocked` : `This blocks ${whoText(before.subject)}`;
+  const effect = isBlocked(before) ? `This leaves ${whoText(before.subject)} blocked` : `This blocks ${whoText(before.subject)}`;
   if (refuses === "held") return `${effect}: running requests hold all that would be left of ${withUnit(limit, unit)}.`;
   if (after.epoch !== "continuous") return `${effect}: ${withUnit(used, unit)} would be used of ${withUnit(limit, unit)}.`;
   return refuses === "debt" ? `${effect} until a debt of ${withUnit(debt, unit)} is repaid.` : `${effect}: the limit would be ${withUnit(limit, unit)}.`;

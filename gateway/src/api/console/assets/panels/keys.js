@@ -50,8 +50,7 @@ export const keyLastUse = ({ last_used, last_use_unknown }) => (last_used ? past
 /** @param {Key} key */
 export function freezeMark({ freeze }) {
   if (!freeze) return null;
-  if (freeze.kind === "close") return badge("tenant closed", "bad");
-  return badge(["frozen", onRoute(freeze.route)], "bad");
+  return badge([freeze.kind === "close" ? "tenant closed" : "frozen", onRoute(freeze.route)], "bad");
 }
 
 /** @param {Key} key */

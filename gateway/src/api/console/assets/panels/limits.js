@@ -10,7 +10,7 @@ import { settled } from "../parts/loading.js";
 import { percent } from "../text/amounts.js";
 import { name, partsOf, whoLink, whoText } from "../text/names.js";
 import { time } from "../text/times.js";
-import { exact, figure, isBucket, leftText, shortFigure, withUnit } from "../text/units.js";
+import { exact, figure, isBucket, isExhausted, leftText, shortFigure, withUnit } from "../text/units.js";
 import { byLastUser } from "./last-user.js";
 
 /** @import { Child } from "../parts/dom.js" */
@@ -27,12 +27,6 @@ export const isTotal = (line) => line.epoch !== "continuous";
  * @param {Line} line
  */
 const isEmpty = (line) => line.remaining !== null && BigInt(line.remaining) === 0n;
-
-/**
- * Whether the limit refuses requests because of its amount, and not because of a freeze.
- * @param {Line} line
- */
-export const isExhausted = ({ refuses }) => refuses === "spent" || refuses === "held" || refuses === "debt";
 
 /**
  * A forecast has the pace of the whole period so far. That is far too low if all usage began in the middle of it.

@@ -8,9 +8,9 @@ import { follow } from "../parts/live.js";
 import { counted } from "../text/amounts.js";
 import { name, queryOf, whoText } from "../text/names.js";
 import { DAY_MS, distance, time } from "../text/times.js";
+import { isExhausted } from "../text/units.js";
 import { OUTAGE_REPORTED_MS } from "./events.js";
 import { RECENT_MS, clusterFeed, findNodeProblems, findRestarts, lastOutage, pulseFeed } from "./health.js";
-import { isExhausted } from "./limits.js";
 
 /** @import { Cluster, SharedRate } from "../../generated/answers.js" */
 /** @import { Line } from "../app/types.js" */

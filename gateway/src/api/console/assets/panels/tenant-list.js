@@ -8,7 +8,8 @@ import { paged } from "../parts/loading.js";
 import { table } from "../parts/table.js";
 import { count, counted } from "../text/amounts.js";
 import { name, partsOf, whoLink } from "../text/names.js";
-import { isExhausted, limitCell, outlook, toneOfAmount } from "./limits.js";
+import { isExhausted } from "../text/units.js";
+import { limitCell, outlook, toneOfAmount } from "./limits.js";
 import { readNearBalances } from "./standing.js";
 
 /** @import { ListedTenant, Rates } from "../../generated/answers.js" */

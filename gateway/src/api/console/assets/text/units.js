@@ -139,3 +139,9 @@ export function listAmounts(amounts, currency = me.currency) {
  * @param {import("../app/types.js").Line} line
  */
 export const isBucket = (line) => line.refilling !== undefined;
+
+/**
+ * Whether the limit refuses requests because of its amount, and not because of a freeze.
+ * @param {import("../app/types.js").Line} line
+ */
+export const isExhausted = ({ refuses }) => refuses === "spent" || refuses === "held" || refuses === "debt";

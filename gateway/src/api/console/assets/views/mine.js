@@ -8,7 +8,7 @@ import { filtersFor, labelColumns } from "../panels/filters.js";
 import { firstSteps } from "../panels/first-steps.js";
 import { freezeNotes, isOfClose } from "../panels/freezes.js";
 import { keyTable } from "../panels/keys.js";
-import { forecastOf, isExhausted, limitBars, markLines, toneOf } from "../panels/limits.js";
+import { forecastOf, limitBars, markLines, toneOf } from "../panels/limits.js";
 import { presetForAge, rangeOf, rangePicker } from "../panels/range.js";
 import { ratesCard, ratesFeed } from "../panels/rates.js";
 import { clientSettings } from "../panels/settings.js";
@@ -20,7 +20,7 @@ import { h, joined } from "../parts/dom.js";
 import { load, paged } from "../parts/loading.js";
 import { name } from "../text/names.js";
 import { distance, time } from "../text/times.js";
-import { exact, leftText } from "../text/units.js";
+import { exact, isExhausted, leftText } from "../text/units.js";
 
 /** @import { Key, Line } from "../app/types.js" */
 
