@@ -20,7 +20,7 @@ class Exchange:
         self._send = send
         self._has_response = False
         self.status: int | None = 500
-        """None if the caller has left before a response that is no refusal. If the application sends none, the server answers 500."""
+        """None if the caller has left before any response but a refusal. Without a response, the server answers 500."""
 
     def note_disconnect(self) -> None:
         """A response that has begun keeps its status."""
