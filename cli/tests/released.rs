@@ -8,11 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use holdfast_ports::HeldPort;
-use holdfast_proto::v1;
-use holdfast_proto::v1::quotas_client::QuotasClient;
 use serde_json::Value;
 use tempfile::TempDir;
-use tonic::Streaming;
 
 use crate::common;
 use crate::common::node::{Node, Site, eventually};
@@ -70,13 +67,6 @@ fn for_life(quota: &Value) -> &Value {
     quota["limits"].as_array().unwrap().iter().find(|limit| limit["id"] == "life-tokens").unwrap()
 }
 
-/// The call by which gateways follow new plans, without the fields that later releases add.
-async fn follow_as_the_first_release_does(address: &str) -> Streaming<v1::WatchEventsResponse> {
-    let mut quotas = QuotasClient::connect(format!("http://{address}")).await.unwrap();
-    let request = v1::WatchEventsRequest { from: 0, follow: true, tenant: None, new_only: true };
-    quotas.watch_events(request).await.unwrap().into_inner()
-}
-
 /// Checks what the data of a release and its backup both have. `ask` runs a command against the cluster.
 fn has_the_recorded_ledger(release: &str, folder: &Path, ask: impl Fn(&[&str]) -> Answer) {
     let said = |name: &str| expected(folder, name);
@@ -99,9 +89,12 @@ fn has_the_recorded_ledger(release: &str, folder: &Path, ask: impl Fn(&[&str]) -
     let audit = ask(&["audit"]);
     assert_eq!(audit.document()["ok"], true, "{release}: {}", audit.stderr);
 
-    // The rules version stays until an operator raises it.
-    let rules_version = if release == FIRST { 1.into() } else { said("upgrade")["rules_version"].clone() };
-    assert_eq!(ask(&["upgrade", "status"]).document()["rules_version"], rules_version, "{release}");
+    // Rules from before the floor are raised to it. Only an operator raises them further.
+    assert_eq!(
+        ask(&["upgrade", "status"]).document()["rules_version"],
+        holdfast_ledger::rules::RULES_FLOOR,
+        "{release}"
+    );
 }
 
 fn run(args: &[&str]) -> Answer {
@@ -126,29 +119,6 @@ fn restored(folder: &Path, backup: &str) -> (Node, [(&'static str, HeldPort); 3]
         answer => Err(answer.stderr),
     });
     (node, ports)
-}
-
-/// Raises the rules version of the first release, whose rules and gateways both stand in the way of something.
-fn finish_the_upgrade_from_the_first_release(dev: &Dev, folder: &Path) {
-    // These rules would publish the plan, and then refuse each of its requests.
-    let many = folder.join("many.yaml");
-    let limits = (0..31)
-        .map(|at| format!("  more-{at}: {{ scope: tenant, unit: requests, bucket: {{ amount: 9 }} }}\n"));
-    let plan = std::fs::read_to_string(recorded("plan.yaml")).unwrap();
-    std::fs::write(&many, plan + &limits.collect::<String>()).unwrap();
-    let refused = dev.ask(&["plan", "apply", many.to_str().unwrap()]);
-    assert_eq!(refused.code, 3, "{}", refused.stderr);
-    assert!(refused.stderr.contains("line 5: routes[0]: 33 limits"), "{}", refused.stderr);
-
-    // A gateway of that release does not send its name. The cluster recognizes it by the events that it follows.
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    let old_gateway = runtime.block_on(follow_as_the_first_release_does(&dev.node(0, "client")));
-    let refused = dev.ask(&["upgrade", "finish"]);
-    assert_eq!(refused.code, 3, "{}", refused.stderr);
-    assert!(refused.stderr.contains("at 127.0.0.1 follows events"), "{}", refused.stderr);
-    assert_eq!(dev.ask(&["upgrade", "finish", "--force"]).document()["raised"], true);
-    drop(old_gateway);
-    assert_eq!(dev.ask(&["plan", "apply", many.to_str().unwrap()]).document()["changed"], true);
 }
 
 /// Packages replace each other by version, and members name it to each other.
@@ -209,11 +179,7 @@ fn opens_whole(release: &str) {
     let upgrade = dev.ask(&["upgrade", "status"]).document();
     let behind = upgrade["rules_version"] != upgrade["newest"];
     assert_eq!(upgrade["can_finish"], behind, "{release}: {upgrade}");
-    if release == FIRST {
-        finish_the_upgrade_from_the_first_release(&dev, folder.path());
-    } else {
-        assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], behind, "{release}");
-    }
+    assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], behind, "{release}");
     assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], false, "{release}");
     let events = dev.ask(&["events"]).stdout;
     assert!(!behind || events.contains("RULES_RAISED"), "{release}: {events}");

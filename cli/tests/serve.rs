@@ -237,8 +237,7 @@ fn reserve_until_it_fails(node: &Node) -> Vec<ReservationId> {
 fn a_full_disk_ends_the_process_and_nothing_acknowledged_is_lost() {
     let folder = tempfile::tempdir().unwrap();
     // Without the history index, whose failures do not stop a node.
-    let site =
-        Site::new(folder.path(), "history = { enabled = false, retention_ms = 60000, queue_max = 1 }\n");
+    let site = Site::new(folder.path(), "history = { enabled = false }\n");
     // A limit on the file size fails a write as a full disk does. The signal is ignored, so that the write returns an error.
     let mut command = Command::new("sh");
     command.args(["-c", "trap '' XFSZ; ulimit -f 16; exec \"$@\"", "sh", env!("CARGO_BIN_EXE_holdfast")]);

@@ -204,7 +204,7 @@ impl Client {
 
     /// Returns a handle for requests that this program runs or measures itself, on behalf of callers. No caller can change the
     /// reservations and reports that it makes, and their usage is never disputed on the tenant's own limits. It needs the role
-    /// of a gateway. Before rules version 10 it changes nothing.
+    /// of a gateway.
     #[must_use]
     pub fn as_gateway(&self) -> Client {
         Client { sender: Some(Sender::Gateway), ..self.clone() }
@@ -227,7 +227,7 @@ impl Client {
     }
 
     /// Returns a handle whose settlements, corrections and reports have these details, for the usage record. Make them with
-    /// [`usage::details`](crate::usage::details). A cluster before rules version 10 ignores them.
+    /// [`usage::details`](crate::usage::details).
     #[must_use]
     pub fn with_details(&self, details: Details) -> Client {
         Client { details, ..self.clone() }
@@ -267,7 +267,7 @@ impl Client {
     }
 
     /// For gateways: a handle whose settlements say what the rates of their reservation book, and whose explanations say
-    /// what the rates would hold. Needs rules version 15.
+    /// what the rates would hold.
     #[must_use]
     pub fn with_rate_tokens(self, rate_tokens: Option<u64>) -> Client {
         Client { rate_tokens, ..self }

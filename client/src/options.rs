@@ -242,8 +242,7 @@ impl Client {
     }
 
     /// As [`Client::with_token`], but the handle has no rights beyond those of `token`: members check its calls even if their
-    /// access is open, and commands on reservations are *invalid*. Members of releases before rules version 10 check only if
-    /// their access is closed.
+    /// access is open, and commands on reservations are *invalid*.
     ///
     /// # Errors
     /// *Invalid* if the credential cannot be sent in a header.

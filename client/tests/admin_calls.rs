@@ -81,8 +81,10 @@ async fn one_member_is_enough_to_learn_them_all() {
 
 #[tokio::test]
 async fn a_read_that_nobody_answers_is_unavailable_and_not_unknown() {
-    let member = Fake::spawn().await;
-    let client = client(&[&member.address]).with_deadline(Duration::from_millis(100));
+    // It accepts connections, and says nothing.
+    let member = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let client =
+        client(&[&member.local_addr().unwrap().to_string()]).with_deadline(Duration::from_millis(100));
     let error = client.audit().await.unwrap_err();
     assert_matches!(&error, CallError::Unavailable(failure) if failure.reason.has_no_side_effects(),
         "{error}");

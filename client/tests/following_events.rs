@@ -138,11 +138,3 @@ async fn events_that_are_gone_are_an_error_and_not_a_gap() {
     let CallError::Rejected(failure) = error else { panic!("{error}") };
     assert_eq!(failure.facts.metadata["first_kept"], "40");
 }
-
-#[tokio::test]
-async fn a_member_without_pages_answers_all_statements() {
-    let (address, _asked) = Member::spawn(|_| Vec::new()).await;
-    let request = v1::ListStatementsRequest { tenant: "acme".into(), ..Default::default() };
-    let answer = client(&[&address]).statements(request).await.unwrap();
-    assert_eq!(answer.statements.iter().map(|statement| statement.used).collect::<Vec<_>>(), [5]);
-}

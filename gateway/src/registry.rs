@@ -1,10 +1,9 @@
 //! Reads and writes the registry. Gateways use it to tell each other about batches, background responses and outages of
-//! providers. It exists from rules version 12 on.
+//! providers.
 
 use std::sync::Arc;
 
 use holdfast_ceiling::Permit;
-use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::{Admission, Refusal};
 use holdfast_client::{CallError, Client, TenantId, v1};
 use prost::Message;
@@ -35,16 +34,13 @@ pub(crate) fn message<M: Message + Default>(entry: &v1::RegistryEntry) -> Option
 }
 
 impl Registry {
-    /// The registry for the gateway's own tasks. These calls outlast an election. `None` under earlier rules, or without a policy.
+    /// The registry for the gateway's own tasks. These calls outlast an election. `None` without a policy.
     pub(crate) fn for_own_tasks(admission: &Admission) -> Option<Registry> {
         let client = admission.client().with_deadline(admission.breaker().deadline.max(END_DEADLINE));
-        admission
-            .policy()
-            .is_some_and(|policy| policy.has_registry())
-            .then_some(Registry { client, _permit: None })
+        admission.policy().map(|_| Registry { client, _permit: None })
     }
 
-    /// The registry for a caller's request, with the bounds of an admission. `None` under earlier rules.
+    /// The registry for a caller's request, with the bounds of an admission. `None` without a policy.
     ///
     /// # Errors
     /// The ledger did not answer lately, or too many requests wait for it.
@@ -57,11 +53,9 @@ impl Registry {
         Ok(Some(Registry { client, _permit: Some(Arc::new(permit)) }))
     }
 
-    /// Waits until the active rules have the registry.
+    /// Waits until the gateway has a policy.
     pub(crate) async fn wait_until_available(admission: &Admission) {
-        let has_it =
-            |policy: &Option<Arc<Policy>>| policy.as_ref().is_some_and(|policy| policy.has_registry());
-        if admission.watch_policy().wait_for(has_it).await.is_err() {
+        if admission.watch_policy().wait_for(Option::is_some).await.is_err() {
             std::future::pending::<()>().await;
         }
     }

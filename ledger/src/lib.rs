@@ -86,7 +86,7 @@ mod exact;
 
 pub use adjust::{Adjust, Adjustment, AdjustmentReceipt};
 pub use answer::{Answer, Receipt, Refusal, Rejection};
-pub use book::{Book, BookSnapshot, Retained, Top};
+pub use book::{Book, BookSnapshot, Top};
 pub use command::{Command, EntryHeader};
 pub use dispute::Dispute;
 pub use event::{Effect, Event};

@@ -54,30 +54,25 @@ pub struct EntryWork {
 }
 
 impl EntryWork {
-    /// The bounds under a rules version. Since version 7, each of them stands for a few milliseconds.
+    /// The bounds under a rules version. Each of today's stands for a few milliseconds.
     pub const fn under(rules_version: u32) -> EntryWork {
-        let short = EntryWork {
-            timers: 512,
-            plain_rows: 2 * COMMANDS_PER_ENTRY_MAX,
-            drops: 256,
-            generations: 16_384,
-        };
-        let shorter = EntryWork { timers: 256, drops: 128, ..short };
-        if rules_version >= crate::rules::PACED_ENTRIES {
-            return EntryWork { generations: 8_192, ..shorter };
+        let today =
+            EntryWork { timers: 256, plain_rows: 2 * COMMANDS_PER_ENTRY_MAX, drops: 128, generations: 8_192 };
+        if rules_version < crate::rules::SHORT_ENTRIES {
+            return EntryWork {
+                timers: TIMERS_PER_ENTRY_MAX,
+                plain_rows: TIMERS_PER_ENTRY_MAX,
+                drops: DROPS_PER_ENTRY_MAX,
+                generations: GENERATIONS_PASSED_PER_ENTRY_MAX,
+            };
         }
-        if rules_version >= crate::rules::SHORTER_ENTRIES {
-            return shorter;
+        if rules_version < crate::rules::SHORTER_ENTRIES {
+            return EntryWork { timers: 512, drops: 256, generations: 16_384, ..today };
         }
-        if rules_version >= crate::rules::SHORT_ENTRIES {
-            return short;
+        if rules_version < crate::rules::PACED_ENTRIES {
+            return EntryWork { generations: 16_384, ..today };
         }
-        EntryWork {
-            timers: TIMERS_PER_ENTRY_MAX,
-            plain_rows: TIMERS_PER_ENTRY_MAX,
-            drops: DROPS_PER_ENTRY_MAX,
-            generations: GENERATIONS_PASSED_PER_ENTRY_MAX,
-        }
+        today
     }
 }
 

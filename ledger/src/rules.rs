@@ -60,43 +60,47 @@ pub const RULES_VERSION_FIRST: u32 = 1;
 /// The newest version that this ledger knows.
 pub const RULES_VERSION_MAX: u32 = 17;
 
+/// The rules of the previous release. A book replays every older version, but a leader raises it to this one before its first
+/// command. So no other code needs to know what was before.
+pub const RULES_FLOOR: u32 = 16;
+
 // The gates. Each is named after the feature that it guards, and several may have one number.
 
 /// The version that brought the plan key `statements_kept`.
-pub const STATEMENTS_KEPT: u32 = 2;
+pub(crate) const STATEMENTS_KEPT: u32 = 2;
 
 /// The version that brought emergency shards.
-pub const EMERGENCY_SHARDS: u32 = 3;
+pub(crate) const EMERGENCY_SHARDS: u32 = 3;
 
 /// The version since which names of tenants, users, routes, models and regions are text.
-pub const TEXT_NAMES: u32 = 4;
+pub(crate) const TEXT_NAMES: u32 = 4;
 
 /// The version that brought traffic reports.
-pub const TRAFFIC_REPORTS: u32 = 5;
+pub(crate) const TRAFFIC_REPORTS: u32 = 5;
 
 /// The version that brought the later plan keys of prices.
-pub const PRICE_CLASSES: u32 = 5;
+pub(crate) const PRICE_CLASSES: u32 = 5;
 
 /// The version since which members can be removed and replaced.
-pub const MEMBER_CHANGES: u32 = 6;
+pub(crate) const MEMBER_CHANGES: u32 = 6;
 
 /// The version since which the shadow lane's refusals are counted by tenant.
-pub const SHADOW_BY_TENANT: u32 = 6;
+pub(crate) const SHADOW_BY_TENANT: u32 = 6;
 
 /// The version that brought credentials of gateways, observers and admins.
 pub const ACCESS_ROLES: u32 = 6;
 
 /// The version since which the work of an entry does not grow with the ledger.
-pub const BOUNDED_WORK: u32 = 6;
+pub(crate) const BOUNDED_WORK: u32 = 6;
 
 /// The version since which the timer work of an entry takes a few milliseconds at most.
-pub const SHORT_ENTRIES: u32 = 7;
+pub(crate) const SHORT_ENTRIES: u32 = 7;
 
 /// The version since which an entry does half of that timer work.
-pub const SHORTER_ENTRIES: u32 = 8;
+pub(crate) const SHORTER_ENTRIES: u32 = 8;
 
 /// The version since which the timer work at the beginning of an entry counts toward the work for the entry's new rows.
-pub const PACED_ENTRIES: u32 = 9;
+pub(crate) const PACED_ENTRIES: u32 = 9;
 
 /// The version that brought the registry.
 pub const REGISTRY: u32 = 12;
@@ -105,20 +109,14 @@ pub const REGISTRY: u32 = 12;
 /// refuses requests has an event.
 pub const SPENT_ALERTS: u32 = 13;
 
-/// The version since which gateways count a dated name or a spelling of a model under the name that the plan lists.
-pub const LISTED_NAMES: u32 = 14;
-
 /// The version since which an expired shard returns its slots after twice the usage deadline.
-pub const SHARD_SLOTS: u32 = 14;
-
-/// The version since which the details of a request have its asked model, its attempts and its marks.
-pub const TRAILS: u32 = 14;
+pub(crate) const SHARD_SLOTS: u32 = 14;
 
 /// The version that brought events about outages of upstreams, and webhooks in plain text.
-pub const UPSTREAM_ALERTS: u32 = 14;
+pub(crate) const UPSTREAM_ALERTS: u32 = 14;
 
 /// The version since which a limit, a route or a freeze matches the `other_names` of a model too.
-pub const MODEL_NAMES: u32 = 15;
+pub(crate) const MODEL_NAMES: u32 = 15;
 
 /// The version from which a row of `settle_unknown_after` has the mark `lost`.
 pub const LOST_MARKS: u32 = 15;
@@ -136,7 +134,7 @@ pub(crate) const SENDERS: u32 = 10;
 pub(crate) const USAGE_REPORTS: u32 = 10;
 
 /// The usage record.
-pub const USAGE_RECORD: u32 = 10;
+pub(crate) const USAGE_RECORD: u32 = 10;
 
 /// Shared limits book a large overrun as disputed.
 pub(crate) const DISPUTES: u32 = 10;
@@ -151,10 +149,10 @@ pub(crate) const TENANT_SHARES: u32 = 10;
 pub(crate) const UNKNOWN_USAGE_ENDS: u32 = 10;
 
 /// Every limit of a plan may apply to one request.
-pub const MANY_LEGS: u32 = 10;
+pub(crate) const MANY_LEGS: u32 = 10;
 
 /// Labels of requests, keys and tenants.
-pub const LABELS: u32 = 10;
+pub(crate) const LABELS: u32 = 10;
 
 /// A `match` may name tenants and tiers.
 pub(crate) const AUDIENCES: u32 = 10;
@@ -184,7 +182,7 @@ pub(crate) const ACT_EVENTS: u32 = 10;
 pub(crate) const PLATFORM_WEBHOOKS: u32 = 10;
 
 /// Old plans are kept as long as untouched lineages depend on them.
-pub const FORMATIVE_PLANS: u32 = 10;
+pub(crate) const FORMATIVE_PLANS: u32 = 10;
 
 /// The command `Reverse`.
 pub(crate) const REFUNDS: u32 = 11;
@@ -197,9 +195,6 @@ pub(crate) const BOOST_GRANTS: u32 = 11;
 
 /// The plan key `input_max`.
 pub(crate) const PRICE_INPUT_MAX: u32 = 11;
-
-/// The column `free_attempts`.
-pub const FREE_ATTEMPTS: u32 = 11;
 
 /// A full bucket stays full when it is raised.
 pub(crate) const FULL_BUCKETS: u32 = 12;
@@ -214,34 +209,28 @@ pub(crate) const UNKNOWN_SHARD_USAGE: u32 = 12;
 pub(crate) const CAPITALS: u32 = 12;
 
 /// The plan key `wait_max`. It is the first key of a plan's extension.
-pub const WAITING: u32 = 14;
+pub(crate) const WAITING: u32 = 14;
 
 /// Limits of upstreams, and the option `full_rate` of a reserve.
-pub const PROVIDER_QUOTAS: u32 = 14;
+pub(crate) const PROVIDER_QUOTAS: u32 = 14;
 
 /// The command `LowerHold`.
-pub const LOWERED_HOLDS: u32 = 15;
+pub(crate) const LOWERED_HOLDS: u32 = 15;
 
 /// The option `key_only` of a reserve.
-pub const KEYED_RETRIES: u32 = 15;
-
-/// The option `next_attempt` of a reserve.
-pub const NEXT_ATTEMPTS: u32 = 15;
+pub(crate) const KEYED_RETRIES: u32 = 15;
 
 /// Rates hold and book `rate_tokens`, may have `counts`, and their debt makes no event.
-pub const RATE_TOKENS: u32 = 15;
+pub(crate) const RATE_TOKENS: u32 = 15;
 
 /// An attempt that holds slots has a short usage deadline.
 pub(crate) const ATTEMPT_DEADLINES: u32 = 15;
 
 /// The key `output_max` of a price.
-pub const PRICE_OUTPUT_MAX: u32 = 15;
+pub(crate) const PRICE_OUTPUT_MAX: u32 = 15;
 
 /// The key `final` of a price.
-pub const FINAL_PRICES: u32 = 15;
-
-/// The column `waited_ms`.
-pub const WAIT_TIMES: u32 = 15;
+pub(crate) const FINAL_PRICES: u32 = 15;
 
 /// The tier of a budget counts what its alerts count, and the least that the request needs.
 pub(crate) const SPENT_TIERS: u32 = 16;
@@ -250,16 +239,13 @@ pub(crate) const SPENT_TIERS: u32 = 16;
 pub(crate) const DISPLACED_VALUES: u32 = 16;
 
 /// Traffic reports count the requests that a full ceiling has refused.
-pub const CEILING_REFUSALS: u32 = 16;
+pub(crate) const CEILING_REFUSALS: u32 = 16;
 
 /// A row of the usage record has its tenant's tier.
 pub const TIERS_IN_ROWS: u32 = 16;
 
-/// The column `waited_for`.
-pub const WAIT_CAUSES: u32 = 16;
-
 /// The command `SetKeyExpiry`, and the event that announces the expiry of a key.
-pub const KEY_EXPIRIES: u32 = 16;
+pub(crate) const KEY_EXPIRIES: u32 = 16;
 
 /// A lowered bucket remembers what it lacked.
 pub(crate) const SHORTFALLS: u32 = 16;

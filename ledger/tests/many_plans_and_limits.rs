@@ -4,8 +4,11 @@ use std::assert_matches;
 use std::sync::Arc;
 
 use holdfast_ledger::command::{Command, EntryHeader, EpochBounds, PublishPlan, Request, Reserve};
-use holdfast_ledger::rules::{FORMATIVE_PLANS, MANY_LEGS};
 use holdfast_ledger::{Amounts, Answer, Book, Plan, Refusal, ReservationId, Unit};
+
+/// The rules versions that brought the two guarantees.
+const FORMATIVE_PLANS: u32 = 10;
+const MANY_LEGS: u32 = 10;
 
 const HOUR_MS: u64 = 3_600_000;
 const BEGIN_MS: u64 = 500_000 * HOUR_MS;

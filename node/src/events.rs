@@ -49,12 +49,8 @@ impl EffectSink for EventBell {
         self.next.entry_applied(index, effects);
     }
 
-    fn has_room(&self, effects: usize) -> bool {
-        self.next.has_room(effects)
-    }
-
-    fn left_out(&self, endings: usize) {
-        self.next.left_out(endings);
+    fn wants_endings(&self) -> bool {
+        self.next.wants_endings()
     }
 
     fn restored(&self, index: u64) {

@@ -9,7 +9,6 @@ use std::time::Duration;
 use holdfast_ceiling::Ceilings;
 use holdfast_erased::Erased;
 use holdfast_ledger::ids::LimitId;
-use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_ledger::{Book, Command, Refusal, ReservationId};
 use openraft_rt::{AsyncRuntime, Instant, Mutex as _};
 
@@ -188,6 +187,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             return Ok(Vec::new());
         }
         // A new leader may not have applied the entry that raised the version yet.
+        self.reach_floor(deadline).await?;
         self.read_barrier(deadline).await?;
         let revision = self.replica().revision();
         let at_ms = self.now_ms();
@@ -211,6 +211,18 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         Ok(indexes.into_iter().filter_map(refuse).collect())
     }
 
+    /// Waits until a book from before the floor has been raised. The batcher does that before any command.
+    pub(crate) async fn reach_floor(&self, deadline: R::Instant) -> Result<(), ProposeError> {
+        if self.inner.leadership.is_below_floor() {
+            // The caller's own command has not been sent, whatever became of the tick.
+            self.inner.proposer.propose(&[Command::Tick], deadline).await.map_err(|error| match error {
+                ProposeError::Unknown(_) => ProposeError::Late,
+                error => error,
+            })?;
+        }
+        Ok(())
+    }
+
     /// The rules version that an empty book will get with its first entry.
     async fn wait_for_initial_rules(&self, deadline: R::Instant) -> Result<u32, ProposeError> {
         // A new leader may not have heard of every member yet. The first entry waits equally long for the members' reports.
@@ -219,7 +231,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         if common.is_none() && deadline < give_up {
             return Err(ProposeError::Late);
         }
-        Ok(common.unwrap_or(RULES_VERSION_FIRST))
+        Ok(common.unwrap_or(self.inner.leadership.floor()))
     }
 
     /// The commands that the book refuses without a log entry, each with its index in `commands`.

@@ -2,12 +2,11 @@
 //! them for the `History` service. The usage record replaces the index: once that record has begun, the index gets
 //! nothing more.
 
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use holdfast_ledger::event::Statement;
-use holdfast_ledger::{BookSnapshot, Effect, Receipt};
+use holdfast_ledger::{Effect, Receipt};
 use holdfast_proto::usage::history_event;
 use holdfast_proto::v1;
 use holdfast_proto::v1::history_entry::What;
@@ -15,60 +14,36 @@ use prost::Message;
 
 use crate::replica::{BookView, EffectSink};
 use crate::storage::applied_log::AppliedRecord;
-use crate::storage::history::{
-    HistoryBatch, HistoryConfig, HistoryError, HistoryFeed, HistoryId, HistoryReader, HistoryRecord,
-    HistoryThread, RETAINED_NUMBER, RetainedPart, TakeRetained, spawn_history,
-};
-use crate::storage::limits::{HISTORY_RETAINED_PART_RECORDS, HISTORY_RETAINED_RECORDS_MAX};
+use crate::storage::history::{HistoryArchive, HistoryBatch, HistoryError, HistoryId, HistoryRecord};
 
-/// Starts the index in `dir`. Returns its feed, its reader and its thread.
-///
-/// # Errors
-/// The thread cannot be started.
-pub fn start(
-    dir: &Path,
-    config: HistoryConfig,
-) -> std::io::Result<(HistorySink, HistoryReader, HistoryThread)> {
-    let book: Arc<OnceLock<BookView>> = Arc::default();
-    let shared_book = Arc::clone(&book);
-    let send_retained = move |take: TakeRetained<'_>| match shared_book.get() {
-        Some(book) => send_retained_effects(&book.freeze(), take),
-        None => Ok(()),
-    };
-    let retention_ms = config.retention_ms;
-    let (feed, reader, thread) = spawn_history(dir, config, Box::new(send_retained))?;
-    Ok((
-        HistorySink {
-            feed,
-            book,
-            revision_before: AtomicU64::new(0),
-            left_out: AtomicUsize::new(0),
-            retention_ms,
-            is_archive: AtomicBool::new(false),
-            is_removed: AtomicBool::new(false),
-        },
-        reader,
-        thread,
-    ))
-}
-
-/// Passes effects from apply to the index. Never waits for the index.
+/// Writes the effects of entries from before the usage record into the index.
 pub struct HistorySink {
-    feed: HistoryFeed,
-    /// The index reads the book again after it lost records.
-    book: Arc<OnceLock<BookView>>,
+    archive: Arc<HistoryArchive>,
+    retention_ms: u64,
+    book: OnceLock<BookView>,
     /// The book's revision before the entry being applied.
     revision_before: AtomicU64,
-    /// How many reservations have ended in that entry without an effect in its list, because the index had no room.
-    left_out: AtomicUsize,
-    retention_ms: u64,
-    /// The usage record has begun.
-    is_archive: AtomicBool,
+    /// The last log index that was written, or restored from a snapshot.
+    covered_index: AtomicU64,
+    has_record_begun: AtomicBool,
     /// The index was removed, because all its records were older than the retention.
     is_removed: AtomicBool,
 }
 
 impl HistorySink {
+    /// Removes the index `retention_ms` after the usage record has begun.
+    pub fn new(archive: Arc<HistoryArchive>, retention_ms: u64) -> Self {
+        HistorySink {
+            archive,
+            retention_ms,
+            book: OnceLock::new(),
+            revision_before: AtomicU64::new(0),
+            covered_index: AtomicU64::new(0),
+            has_record_begun: AtomicBool::new(false),
+            is_removed: AtomicBool::new(false),
+        }
+    }
+
     /// Whether the usage record has begun. Removes the index once that was long enough ago.
     fn check_usage_record_begun(&self) -> bool {
         if self.is_removed.load(Ordering::Relaxed) {
@@ -76,11 +51,9 @@ impl HistorySink {
         }
         let times = self.book.get().map(|book| book.read(|book| (book.record_began_ms(), book.clock_ms())));
         let Some((began_ms, now_ms)) = times.filter(|(began_ms, _)| *began_ms > 0) else { return false };
-        self.is_archive.store(true, Ordering::Relaxed);
-        self.is_removed.store(
-            now_ms.saturating_sub(began_ms) > self.retention_ms && self.feed.remove(),
-            Ordering::Relaxed,
-        );
+        self.has_record_begun.store(true, Ordering::Relaxed);
+        let is_too_old = now_ms.saturating_sub(began_ms) > self.retention_ms;
+        self.is_removed.store(is_too_old && self.archive.remove(), Ordering::Relaxed);
         true
     }
 }
@@ -92,24 +65,16 @@ impl EffectSink for HistorySink {
     }
 
     fn entry_applied(&self, index: u64, effects: Vec<Effect>) {
-        let left_out = self.left_out.swap(0, Ordering::Relaxed);
+        let revision_before = self.revision_before.load(Ordering::Relaxed);
         // The entry that begins the usage record may also have effects from before the record began, so the index still
         // gets it. That is not so for the first entry of a new cluster.
-        let may_precede_record =
-            !self.is_archive.load(Ordering::Relaxed) && self.revision_before.load(Ordering::Relaxed) > 0;
-        if self.check_usage_record_begun() && !may_precede_record {
+        let may_precede_record = self.wants_endings() && revision_before > 0;
+        if (self.check_usage_record_begun() && !may_precede_record) || effects.is_empty() {
             return;
         }
-        if left_out > 0 {
-            return self.feed.skip(index, effects.len() + left_out);
-        }
-        // Encoding takes longer than apply, so the index's thread does it.
-        let first_revision = self.revision_before.load(Ordering::Relaxed) + 1;
-        self.feed.offer(
-            index,
-            effects.len(),
-            Box::new(move || to_history_batch(index, first_revision, &effects)),
-        );
+        let since_index = self.covered_index.swap(index, Ordering::Relaxed);
+        self.archive
+            .add(&HistoryBatch { since_index, ..to_history_batch(index, revision_before + 1, &effects) });
     }
 
     fn wants_digests(&self) -> bool {
@@ -120,53 +85,13 @@ impl EffectSink for HistorySink {
         self.revision_before.store(record.revision_before, Ordering::Relaxed);
     }
 
-    fn has_room(&self, effects: usize) -> bool {
-        !self.is_archive.load(Ordering::Relaxed) && self.feed.has_room(effects)
-    }
-
-    fn left_out(&self, endings: usize) {
-        self.left_out.store(endings, Ordering::Relaxed);
+    fn wants_endings(&self) -> bool {
+        !self.has_record_begun.load(Ordering::Relaxed)
     }
 
     fn restored(&self, index: u64) {
-        if !self.check_usage_record_begun() {
-            self.feed.start_after(index);
-        }
-    }
-}
-
-/// Gives the index the effects that a frozen book still remembers, in parts, oldest first.
-fn send_retained_effects(book: &BookSnapshot, take: TakeRetained<'_>) -> Result<(), HistoryError> {
-    let header = book.header();
-    if header.record_began_ms > 0 {
-        return Ok(());
-    }
-    let mut retained = book.retained(HISTORY_RETAINED_RECORDS_MAX);
-    let first_revision = retained.complete_from_revision;
-    let mut first_number = RETAINED_NUMBER;
-    loop {
-        let effects = retained.by_ref().take(HISTORY_RETAINED_PART_RECORDS);
-        let records: Vec<_> = effects.map(|effect| to_history_record(&effect, header.revision)).collect();
-        let told = records.len();
-        let is_last = told < HISTORY_RETAINED_PART_RECORDS;
-        let batch = HistoryBatch {
-            since_index: header.index,
-            index: header.index,
-            first_revision,
-            last_revision: header.revision,
-            clock_ms: header.clock_ms,
-            records,
-        };
-        take(RetainedPart { batch, first_number, is_last })?;
-        if is_last {
-            tracing::info!(
-                first_revision,
-                records = told as u32 + first_number - RETAINED_NUMBER,
-                "the history index took its missing records from the book; it is complete from first_revision on"
-            );
-            return Ok(());
-        }
-        first_number += told as u32;
+        self.check_usage_record_begun();
+        self.covered_index.store(index, Ordering::Relaxed);
     }
 }
 

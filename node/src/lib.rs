@@ -42,7 +42,7 @@
 //! | [`handle`] | what callers can ask of a running member |
 //! | [`propose`] | commands become log entries |
 //! | [`raft`] | the adapter for openraft |
-//! | `guards` | full, copied and rolled-back disks; books that diverge |
+//! | `guards`, `asking` | full, copied and rolled-back disks; books that diverge; members that are too old; questions to the others before a start |
 //! | [`peers`], `audit`, [`events`], [`history`], [`recording`] | calls between members; readers of the book and of its effects |
 //! | [`config`], [`replica`] | what operators set; entries are applied to the book |
 //! | [`clock`], `signer`, [`usage`] | the ledger's time; the member's key; the usage record |
@@ -50,6 +50,7 @@
 //! | [`limits`], [`failpoints`] | fixed maxima and timeouts; points where a test can stop the node |
 
 mod api;
+mod asking;
 mod audit;
 pub mod backup;
 pub mod calendar;

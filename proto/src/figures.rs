@@ -6,7 +6,6 @@ use holdfast_ledger::command::Request;
 use holdfast_ledger::plan::{
     Level, Limit, Metered, Override, Period, Plan, Price, Rule, TenantRecord, TokenClasses, at_this_pace_ms,
 };
-use holdfast_ledger::rules::TRAFFIC_REPORTS;
 use holdfast_ledger::unit::{Amounts, Unit};
 
 use crate::failure::describe_spent_limit;
@@ -184,18 +183,6 @@ fn rank(limit: &Limit) -> (bool, bool, u64) {
         Period::Lifetime => 0,
     });
     (is_unsplit, limit.matches.route.iter().all(|pattern| pattern == "*"), length_s)
-}
-
-/// Explains why a cluster does not count traffic by model and refusals: its behaviour is still that of a rules version
-/// before `TRAFFIC_REPORTS`. `None`: it counts them.
-pub fn why_no_traffic(status: &v1::UpgradeStatusResponse) -> Option<String> {
-    // 0: the cluster has not processed a command yet.
-    let in_force = status.rules_version;
-    (1..TRAFFIC_REPORTS).contains(&in_force).then(|| {
-        format!(
-            "models and refusals are not counted under rules version {in_force}; `holdfast upgrade finish` turns this on"
-        )
-    })
 }
 
 /// What a bucket lacks to be full. `None` for other limits. It is not always usage: a raised bucket also has to refill.

@@ -5,7 +5,6 @@ import dataclasses
 from . import Cluster, answer
 
 TENANT = "agents"
-RULES_MIN = 15
 # It follows the last limit of a plan.
 PLAN_END = """
   session-tokens: { scope: tenant+run, unit: tokens, period: { limit: 1_000_000_000, every: lifetime } }

@@ -198,6 +198,17 @@ groups:
           summary: "{{ $labels.instance }} has refused its new configuration, and runs with the old one"
           description: "It would not start with this file. Its log says what is wrong."
           runbook_url: docs/operate/alerts.md#holdfastreloadfailed
+      # A cluster without a first command has version 0. A node of 0.9.0 does not tell what it supports.
+      - alert: HoldfastUpgradeUnfinished
+        expr: |
+          min by (job) (holdfast_rules_version_supported) > (max by (job) (holdfast_rules_version) > 0)
+            unless on (job) (holdfast_rules_version unless holdfast_rules_version_supported)
+        for: 1d
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }}: all nodes have supported rules version {{ $value }} for a day, but it is not active"
+          description: "Upgrade the gateways. Run `holdfast upgrade finish` when you no longer need to go back."
+          runbook_url: docs/operate/alerts.md#holdfastupgradeunfinished
       - alert: HoldfastSlowDisk
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(holdfast_log_sync_seconds_bucket[5m]))) > 0.1
         for: 10m

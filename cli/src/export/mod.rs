@@ -17,10 +17,8 @@ use crate::failure::Failure;
 pub fn failure(what: &str, error: CallError) -> Failure {
     let has = |fact: &str| error.failure().is_some_and(|failure| failure.facts.metadata.contains_key(fact));
     let lacks_rows = has("lacks_from");
-    let needs_rules = has("needs");
     let failure = calls::failure(what, error);
     match failure.reason {
-        _ if needs_rules => failure.advise("The usage record begins with `holdfast upgrade finish`."),
         _ if lacks_rows => failure
             .advise("No member that answers has these rows. Choose another time range. If the rows are lost, an admin can run `holdfast usage accept-gaps --reason TEXT`."),
         Some(ErrorReason::EventsGone) => {

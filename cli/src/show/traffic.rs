@@ -26,8 +26,6 @@ pub struct Traffic {
     models: Vec<v1::AnsweredTraffic>,
     /// By tenant, limit and reason; the most frequent first.
     refusals: Vec<v1::RefusedTraffic>,
-    /// Why there are no figures, if the ledger cannot have any yet.
-    note: Option<String>,
 }
 
 impl Traffic {
@@ -64,13 +62,7 @@ impl Traffic {
         refusals.sort_by_key(|sum| Reverse(sum.requests));
         let at_ms = answer.at_ms;
         let revision = answer.revision;
-        Traffic { from_ms, hours, at_ms, revision, models, refusals, note: None }
-    }
-
-    /// Adds the reason why there are no figures.
-    #[must_use]
-    pub fn with_note(self, note: Option<String>) -> Traffic {
-        Traffic { note, ..self }
+        Traffic { from_ms, hours, at_ms, revision, models, refusals }
     }
 
     /// The models as a JSON document, at most `most`.
@@ -96,16 +88,13 @@ impl Traffic {
 
     /// The JSON document. It uses the field names of the gateway's `GET /api/usage`.
     fn document(&self, by: &str, lines: Value) -> Value {
-        let Traffic { from_ms, hours, at_ms, revision, note, .. } = self;
-        document! { by, from: instant(*from_ms), hours, at: instant(*at_ms), revision, lines, note? }.into()
+        let Traffic { from_ms, hours, at_ms, revision, .. } = self;
+        document! { by, from: instant(*from_ms), hours, at: instant(*at_ms), revision, lines }.into()
     }
 
     /// The text if there are no figures. `what`: the requests that are missing.
     fn empty_text(&self, what: &str) -> String {
-        match &self.note {
-            Some(note) => format!("{note}\n"),
-            None => format!("gateways have reported no {what} requests since {}\n", instant(self.from_ms)),
-        }
+        format!("gateways have reported no {what} requests since {}\n", instant(self.from_ms))
     }
 
     /// The models as text, at most `most`.
@@ -172,7 +161,6 @@ fn describe_omitted_rows(rows: usize, most: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::figures::why_no_traffic;
 
     use super::*;
 
@@ -237,14 +225,5 @@ mod tests {
         assert_eq!(traffic.refusals_document(1)["lines"].as_array().map(Vec::len), Some(1));
         let none = Traffic::from_response(&v1::ListTrafficResponse::default(), 0, 24);
         assert!(none.refusals_text(9).contains("no refused requests"));
-        // If the rules version has no traffic counts yet, the text says how to enable them.
-        let early = v1::UpgradeStatusResponse { rules_version: 4, ..Default::default() };
-        let early = none.with_note(why_no_traffic(&early));
-        for text in [early.refusals_text(9), early.models_text(9, &Money::default())] {
-            assert!(text.contains("rules version 4; `holdfast upgrade finish` turns this on"), "{text}");
-        }
-        assert!(early.refusals_document(9)["note"].is_string());
-        let newest = v1::UpgradeStatusResponse { rules_version: 5, ..Default::default() };
-        assert_eq!(why_no_traffic(&newest), None);
     }
 }

@@ -117,9 +117,6 @@ fn a_report_says_that_the_record_begins_with_the_upgrade() {
     node.stop();
     let node = restart(&site, &[]);
     assert_eq!(ask(&node, "key list")["keys"][0]["last_use_unknown"], true);
-    for (command, code) in [("list", 3), ("report", 3), ("export", 3), ("verify", 1)] {
-        assert_fails(&node, &format!("usage {command}"), code, "holdfast upgrade finish");
-    }
     ask(&node, "upgrade finish");
     let early = run(&node, "usage report --from 2020-01-01 --csv");
     assert!(early.code == 0 && early.stderr.contains("the record begins at"), "{}", early.stderr);

@@ -59,7 +59,7 @@ fn a_gateway_remembers_the_members() {
     let gateway = start(&endpoint).ready();
     remembers(second.address());
     drop(gateway);
-    done(&second, &["member", "remove", "1", "--force"]);
+    done(&second, &["member", "remove", "1"]);
     drop(first);
     let mut gateway = start(&endpoint).ready();
     gateway.logs("correct `endpoints`", 1);

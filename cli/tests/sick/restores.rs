@@ -58,12 +58,12 @@ fn leave_shard(node: &Node, folder: &TempDir, ttl: &str) -> String {
 
 /// Restores a cluster while a gateway with an unused shard is stopped. An operator may close the shard with `close_flag`.
 /// Runs the command in the line that the gateway logs at its next start, and returns the tokens on the bill.
-fn follow_advice_after_restore(rules: &str, close_flag: Option<&str>, line: &str) -> i128 {
+fn follow_advice_after_restore(close_flag: Option<&str>, line: &str) -> i128 {
     let [old_folder, folder] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let old = Site::new(old_folder.path(), "").start(&["--bootstrap", "--rules-version", rules]);
+    let old = Site::new(old_folder.path(), "").start(&["--bootstrap"]);
     let config = leave_shard(&old, &folder, "30s");
 
-    let (node, _ports) = restore(&old, &folder, &["--rules-version", rules]);
+    let (node, _ports) = restore(&old, &folder, &[]);
     until("the shard is lost", || node.ask(&["shard", "list", "--all"]).stdout.contains("LOST"));
     if let Some(flag) = close_flag {
         let list = node.ask(&["shard", "list", "--all"]).document();
@@ -94,12 +94,7 @@ fn follow_advice(node: &Node, line: &str) -> i128 {
 #[test]
 #[ignore = "slow"]
 fn a_gateway_names_what_an_operator_has_booked_too_much_for_its_shard() {
-    assert_eq!(follow_advice_after_restore("15", Some("--actual=tokens=7"), "refund the excess"), 0);
-}
-
-#[test]
-fn under_earlier_rules_a_gateway_logs_the_usage_of_its_lost_shard() {
-    assert_eq!(follow_advice_after_restore("14", None, "enter them with `holdfast shard close"), 0);
+    assert_eq!(follow_advice_after_restore(Some("--actual=tokens=7"), "refund the excess"), 0);
 }
 
 #[test]
@@ -151,52 +146,4 @@ fn after_a_restore_chats_are_told_to_retry_and_doctor_names_lost_shards() {
         reply.status == 502
     });
     doctor_finds(&node, "warning", &shard);
-}
-
-/// A member of an earlier release would drop a newer field from its row.
-#[test]
-fn a_run_has_only_the_details_that_every_member_knows() {
-    for (rules, free_attempts, waited_ms) in
-        [("10", 0, 0), ("11", 2, 0), ("14", 2, 0), ("15", 2, 40), ("16", 2, 40)]
-    {
-        let folder = tempfile::tempdir().unwrap();
-        let node = Site::new(folder.path(), "").start(&["--bootstrap", "--rules-version", rules]);
-        node.publish(folder.path(), PLAN);
-        let details = v1::UsageDetails {
-            status: 200,
-            free_attempts: 2,
-            waited_ms: 40,
-            waited_for: "rate".into(),
-            ..Default::default()
-        };
-        let request = v1::Request {
-            tenant: "acme".into(),
-            route: "chat".into(),
-            amounts: tokens(),
-            ..Default::default()
-        };
-        let run = v1::UsageRun {
-            sequence: 1,
-            id: new_id(),
-            request: Some(request),
-            details: Some(details.clone()),
-            ..Default::default()
-        };
-        let mut page = node.with_client(async |client| {
-            client
-                .add_runs(v1::AddRunsRequest { gateway: "g1".into(), boot_epoch: 1, runs: vec![run] })
-                .await
-                .unwrap();
-            client.usage_page(Default::default()).await.unwrap()
-        });
-        assert_eq!(
-            page.rows.pop().unwrap().details,
-            Some(v1::UsageDetails {
-                free_attempts,
-                waited_ms,
-                waited_for: if rules == "16" { "rate" } else { "" }.into(),
-                ..details
-            })
-        );
-    }
 }

@@ -15,11 +15,8 @@ impl Client {
         if self.clock_ahead_ms().is_none() {
             let client = self.with_deadline(self.options.deadline.min(CLOCK_QUESTION_TIMEOUT));
             let sent_ms = self.local_time_ms();
-            match client.with_fast_failure().members().await {
-                // Members of earlier releases have the time only in their status, which not every role may read.
-                Ok(list) if list.ledger_ms == 0 => drop(client.status(true).await),
-                Ok(list) => self.core().clock.heard(list.ledger_ms, sent_ms, self.local_time_ms()),
-                Err(_) => {}
+            if let Ok(list) = client.with_fast_failure().members().await {
+                self.core().clock.heard(list.ledger_ms, sent_ms, self.local_time_ms());
             }
         }
         self.ledger_ms()
@@ -32,6 +29,6 @@ impl Client {
     /// *Invalid* if the members' clocks show another time than this machine's.
     pub async fn accept_clocks(&self) -> Result<v1::AcceptClocksResponse, CallError> {
         let request = v1::AcceptClocksRequest { clock_ms: self.local_time_ms() };
-        self.later_unary(Kind::Repeatable, request, methods::CLOCKS_ACCEPT).await
+        self.unary(Kind::Repeatable, request, methods::CLOCKS_ACCEPT).await
     }
 }

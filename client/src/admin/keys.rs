@@ -181,18 +181,7 @@ impl Client {
     /// # Errors
     /// *Rejected* with NOT_FOUND if there is none.
     pub async fn key(&self, id: &CredentialId) -> Result<Key, CallError> {
-        let entry = match self.credential(id.as_str()).await {
-            // A node of an earlier release cannot read a single key, so search its list. Such a release has far fewer
-            // keys.
-            Err(error) if error.reason() == Some(ErrorReason::Unsupported) => {
-                let found =
-                    self.credentials().await?.credentials.into_iter().find(|entry| entry.id == id.as_str());
-                found.ok_or_else(|| {
-                    CallError::Rejected(Failure::new(ErrorReason::NotFound, "there is no such key"))
-                })?
-            }
-            entry => entry?,
-        };
+        let entry = self.credential(id.as_str()).await?;
         let key = Key::new(id.clone(), Holder::try_from(&entry)?);
         let options = KeyOptions::try_from(&entry)?;
         let description = entry.label.clone();
@@ -235,7 +224,7 @@ impl Client {
             self.unary(Kind::Once, set, methods::PLANS_SET_CREDENTIAL).await
         } else {
             let request = v1::SetKeyRequest { set: Some(set), ..(&key).into() };
-            self.later_unary(Kind::Once, request, methods::PLANS_SET_KEY).await
+            self.unary(Kind::Once, request, methods::PLANS_SET_KEY).await
         };
         let answer = answer.map_err(|error| match error.reason() {
             Some(ErrorReason::Conflict) if only_new => KeyError::Exists,
@@ -257,7 +246,7 @@ impl Client {
         actor: &ActorName,
     ) -> Result<v1::SetCredentialResponse, CallError> {
         let request = v1::SetKeyExpiryRequest { id: id.to_string(), expires_at_ms, actor: actor.to_string() };
-        self.later_unary(Kind::Once, request, methods::PLANS_SET_KEY_EXPIRY).await
+        self.unary(Kind::Once, request, methods::PLANS_SET_KEY_EXPIRY).await
     }
 
     /// Removes the amounts that a key has on the limits of the plan, so that a later key with its name does not get them. Returns

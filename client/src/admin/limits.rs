@@ -1,17 +1,15 @@
 //! Operators' calls about single subjects. They override the amount of a limit, set the labels of a tenant, set a key
-//! with options, and explain which limits apply to a request. Changes need rules version 10.
+//! with options, and explain which limits apply to a request.
 
+use holdfast_proto::FieldError;
 use holdfast_proto::convert::commands::encode_other_names;
 use holdfast_proto::convert::labels::encode_labels;
-use holdfast_proto::ledger::answer::Refusal;
 use holdfast_proto::ledger::command::SetKey;
 use holdfast_proto::ledger::labels::LineageId;
 use holdfast_proto::ledger::labels::{SetAmount, SetTenantLabels};
 use holdfast_proto::ledger::query::BalanceChange;
-use holdfast_proto::ledger::rules::need_of_labels;
 use holdfast_proto::v1::preview_change_request::Change;
 use holdfast_proto::v1::{self, methods};
-use holdfast_proto::{Failure, FieldError};
 
 use crate::client::Client;
 use crate::core::Kind;
@@ -21,7 +19,7 @@ use crate::reserve::request::Request;
 impl Client {
     /// Sets or removes the amount of a limit for one subject. Repeating the call changes nothing.
     pub async fn set_amount(&self, set: &SetAmount) -> Result<v1::PublishResponse, CallError> {
-        self.later_unary(Kind::Once, set.into(), methods::LIMITS_SET_AMOUNT).await
+        self.unary(Kind::Once, set.into(), methods::LIMITS_SET_AMOUNT).await
     }
 
     /// One balance, as it would be after a change. Changes nothing.
@@ -35,7 +33,7 @@ impl Client {
             BalanceChange::Adjustment(what) => Change::Adjustment(what.into()),
         });
         let request = v1::PreviewChangeRequest { subject: Some(subject.into()), change };
-        self.later_unary(Kind::Read, request, methods::LIMITS_PREVIEW_CHANGE).await
+        self.unary(Kind::Read, request, methods::LIMITS_PREVIEW_CHANGE).await
     }
 
     /// A page of the amounts that were set for subjects with all values of `filter`. `after`: `next` of the page before; empty: the
@@ -50,12 +48,12 @@ impl Client {
             page: self.make_page_request(after),
             stale: self.options.stale,
         };
-        self.later_unary(Kind::Read, request, methods::LIMITS_LIST_AMOUNTS).await
+        self.unary(Kind::Read, request, methods::LIMITS_LIST_AMOUNTS).await
     }
 
     /// Sets or removes labels of a tenant, which moves it between groups. Repeating the call changes nothing.
     pub async fn set_tenant_labels(&self, set: &SetTenantLabels) -> Result<v1::PublishResponse, CallError> {
-        self.later_unary(Kind::Once, set.into(), methods::LIMITS_SET_TENANT_LABELS).await
+        self.unary(Kind::Once, set.into(), methods::LIMITS_SET_TENANT_LABELS).await
     }
 
     /// The labels of one tenant, or a page of all tenants that have some. `after`: `next` of the page before; empty: the first page.
@@ -70,22 +68,22 @@ impl Client {
             page: self.make_page_request(after),
             stale: self.options.stale,
         };
-        self.later_unary(Kind::Read, request, methods::LIMITS_LIST_TENANT_LABELS).await
+        self.unary(Kind::Read, request, methods::LIMITS_LIST_TENANT_LABELS).await
     }
 
     /// Sets a tenant's key together with its options and its own amounts of limits. Either all of it is set, or
     /// nothing. In contrast, [`Client::set_credential`] leaves the options of a key unchanged.
     pub async fn set_key(&self, set: &SetKey) -> Result<v1::SetCredentialResponse, CallError> {
-        self.later_unary(Kind::Once, set.into(), methods::PLANS_SET_KEY).await
+        self.unary(Kind::Once, set.into(), methods::PLANS_SET_KEY).await
     }
 
     /// The credential with a name, also if it has expired.
     ///
     /// # Errors
-    /// *Rejected* with NOT_FOUND if there is none. UNSUPPORTED if the member is of an earlier release.
+    /// *Rejected* with NOT_FOUND if there is none.
     pub async fn credential(&self, id: &str) -> Result<v1::CredentialEntry, CallError> {
         let request = v1::GetCredentialRequest { id: id.to_owned(), stale: self.options.stale };
-        let found = self.later_unary(Kind::Read, request, methods::PLANS_GET_CREDENTIAL).await?;
+        let found = self.unary(Kind::Read, request, methods::PLANS_GET_CREDENTIAL).await?;
         found.credential.ok_or_else(|| FieldError::missing("credential").into())
     }
 
@@ -110,23 +108,11 @@ impl Client {
             lines,
             stale: self.options.stale,
         };
-        self.later_unary(Kind::Read, request, methods::LIMITS_EXPLAIN).await
+        self.unary(Kind::Read, request, methods::LIMITS_EXPLAIN).await
     }
 
     /// The labels of this handle, for a call that names a subject.
     pub(crate) fn subject_labels(&self) -> Vec<v1::Label> {
         encode_labels(&self.labels.all())
-    }
-
-    /// As [`Client::subject_labels`], for a call that changes something. Fails if the active rules version does not
-    /// support the labels, because a member of an earlier release would ignore them and change the whole tenant.
-    pub(crate) async fn labels_to_change(&self) -> Result<Vec<v1::Label>, CallError> {
-        if !self.labels.is_empty() {
-            let in_force = self.upgrade_status().await?.rules_version;
-            if let Some(need) = need_of_labels(&self.labels.all().into(), in_force) {
-                return Err(CallError::Invalid(Failure::from(&Refusal::NeedsRules { need, in_force })));
-            }
-        }
-        Ok(self.subject_labels())
     }
 }

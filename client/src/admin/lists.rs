@@ -4,7 +4,6 @@
 //! calls join all pages. If an entry changes between two pages, the result may have it or not; every other entry is there once. The
 //! revision and the generation are those of the first page.
 
-use holdfast_proto::ErrorReason;
 use holdfast_proto::figures::compare_lines;
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::v1::{self, methods};
@@ -88,18 +87,12 @@ impl Client {
     ) -> Result<v1::ListStatementsResponse, CallError> {
         request.stale |= self.options.stale;
         let paged = v1::ListStatementsPageRequest {
-            list: Some(request.clone()),
+            list: Some(request),
             page: self.make_page_request(after),
             labels: self.subject_labels(),
             global: false,
         };
-        match self.later_unary(Kind::Read, paged, methods::QUOTAS_LIST_STATEMENTS_PAGE).await {
-            // A member of the first release only has the call for the whole list.
-            Err(error) if error.reason() == Some(ErrorReason::Unsupported) => {
-                self.unary(Kind::Read, request, methods::QUOTAS_LIST_STATEMENTS).await
-            }
-            answered => answered,
-        }
+        self.unary(Kind::Read, paged, methods::QUOTAS_LIST_STATEMENTS_PAGE).await
     }
 
     /// As [`Client::statements`], for the limits of the global level and of groups. `tenant` and `user` of the request must be empty.
@@ -115,7 +108,7 @@ impl Client {
                 labels: self.subject_labels(),
                 global: true,
             };
-            self.later_unary(Kind::Read, paged, methods::QUOTAS_LIST_STATEMENTS_PAGE)
+            self.unary(Kind::Read, paged, methods::QUOTAS_LIST_STATEMENTS_PAGE)
         };
         read_all_pages(fetch_page).await
     }
@@ -204,22 +197,16 @@ trait PagedResponse {
     fn join(&mut self, later: Self);
 }
 
-/// Implements `PagedResponse` for answers with a sorted list in the field `$entries`. `$sort_key` is the sort key of an
-/// `$entry`. With `max $field`, the joined answer gets the largest value of that field from all pages.
+/// Implements `PagedResponse` for answers with a list in the field `$entries`. With `max $field`, the joined answer gets the
+/// largest value of that field from all pages.
 macro_rules! paged {
-    ($($answer:ident: $entries:ident by $entry:ident => $sort_key:expr $(, max $field:ident)?;)*) => {
+    ($($answer:ident: $entries:ident $(, max $field:ident)?;)*) => {
         $(impl PagedResponse for v1::$answer {
             fn next(&self) -> &str {
                 &self.next
             }
 
-            fn join(&mut self, mut later: Self) {
-                // A member of the first release does not support pagination and returns the whole list. So drop the
-                // entries that earlier pages already had.
-                if let Some($entry) = self.$entries.last() {
-                    let last = $sort_key;
-                    later.$entries.retain(|$entry| $sort_key > last);
-                }
+            fn join(&mut self, later: Self) {
                 self.$entries.extend(later.$entries);
                 self.next = later.next;
                 $(self.$field = self.$field.max(later.$field);)?
@@ -228,32 +215,13 @@ macro_rules! paged {
     };
 }
 paged!(
-    ListTenantsResponse: tenants by entry => entry.tenant.as_str();
-    ListCredentialsResponse: credentials by entry => entry.id.as_str();
-    ListWebhooksResponse: webhooks by entry => entry.tenant.as_str();
-    ListStatementsResponse: statements by entry => make_sort_key(entry), max complete_from_ms;
-    ListShardKeysResponse: gateways by entry => entry.name.as_str();
+    ListTenantsResponse: tenants;
+    ListCredentialsResponse: credentials;
+    ListWebhooksResponse: webhooks;
+    ListStatementsResponse: statements, max complete_from_ms;
+    ListShardKeysResponse: gateways;
+    GetQuotaResponse: lines;
 );
-
-impl PagedResponse for v1::GetQuotaResponse {
-    fn next(&self) -> &str {
-        &self.next
-    }
-
-    fn join(&mut self, later: Self) {
-        self.lines.extend(later.lines);
-        self.next = later.next;
-    }
-}
-
-/// What the statements of a tenant are sorted by: the limit, what it counts besides the tenant, and the start of the epoch.
-fn make_sort_key(statement: &v1::EpochStatement) -> (Option<impl Ord + use<>>, u64) {
-    let names = statement.subject.clone().map(|subject| {
-        let v1::LimitSubject { limit, tenant: _, user, route, model, region, labels } = subject;
-        (limit, [user, route, model, region], labels)
-    });
-    (names, statement.epoch_start_ms)
-}
 
 /// Asks for one page after the other, and joins them.
 async fn read_all_pages<A, F>(fetch_page: impl Fn(String) -> F) -> Result<A, CallError>
@@ -288,14 +256,6 @@ mod tests {
         assert_eq!(all, tenants(&["acme", "beta", "gamma"], "", 3));
     }
 
-    /// The second answer comes from a member of the first release. Meanwhile, `aaa` and `zeta` were added, and `acme` was removed.
-    #[test]
-    fn a_whole_list_after_a_page_gives_no_entry_twice() {
-        let mut all = tenants(&["acme", "beta", "gamma"], "gamma", 3);
-        all.join(tenants(&["aaa", "beta", "gamma", "zeta"], "", 6));
-        assert_eq!(all, tenants(&["acme", "beta", "gamma", "zeta"], "", 3));
-    }
-
     #[test]
     fn joined_statements_keep_their_order_and_say_from_when_they_are_complete() {
         let statement = |limit: &str, model: Option<&str>, epoch_start_ms| {
@@ -316,7 +276,7 @@ mod tests {
         };
         let mut all = answer(&list[..2], 0);
         all.join(answer(&list[2..3], 5));
-        all.join(answer(&list, 4));
+        all.join(answer(&list[3..], 4));
         assert_eq!(all, answer(&list, 5));
     }
 }

@@ -20,7 +20,7 @@ impl Client {
         learner: bool,
     ) -> Result<v1::MemberChange, CallError> {
         let request = v1::AddMemberRequest { id, peer_address: peer_address.to_owned(), learner };
-        self.later_unary(Kind::Repeatable, request, methods::MEMBERS_ADD).await
+        self.unary(Kind::Repeatable, request, methods::MEMBERS_ADD).await
     }
 
     /// Gives a learner a vote.
@@ -29,28 +29,24 @@ impl Client {
     /// *Rejected* with WRONG_STATE while the learner lacks log entries.
     pub async fn promote_member(&self, id: u64) -> Result<v1::MemberChange, CallError> {
         let request = v1::PromoteMemberRequest { id };
-        self.later_unary(Kind::Repeatable, request, methods::MEMBERS_PROMOTE).await
+        self.unary(Kind::Repeatable, request, methods::MEMBERS_PROMOTE).await
     }
 
-    /// Removes a member for good. `force` removes it even if the active rules version cannot remember removed members.
+    /// Removes a member for good.
     ///
     /// # Errors
     /// *Rejected* with WRONG_STATE if the other members would be without a quorum. The message says what to do.
     ///
     /// If the answer has `waits_for_rows`, no other member has the whole usage record yet. Nothing has changed then, so repeat the call.
-    pub async fn remove_member(&self, id: u64, force: bool) -> Result<v1::MemberChange, CallError> {
-        let request = v1::RemoveMemberRequest { id, force, lose_rows: false };
-        self.later_unary(Kind::Repeatable, request, methods::MEMBERS_REMOVE).await
+    pub async fn remove_member(&self, id: u64) -> Result<v1::MemberChange, CallError> {
+        let request = v1::RemoveMemberRequest { id, lose_rows: false };
+        self.unary(Kind::Repeatable, request, methods::MEMBERS_REMOVE).await
     }
 
     /// As [`Client::remove_member`], also if rows of the usage record are lost with the member.
-    pub async fn remove_member_losing_rows(
-        &self,
-        id: u64,
-        force: bool,
-    ) -> Result<v1::MemberChange, CallError> {
-        let request = v1::RemoveMemberRequest { id, force, lose_rows: true };
-        self.later_unary(Kind::Repeatable, request, methods::MEMBERS_REMOVE).await
+    pub async fn remove_member_losing_rows(&self, id: u64) -> Result<v1::MemberChange, CallError> {
+        let request = v1::RemoveMemberRequest { id, lose_rows: true };
+        self.unary(Kind::Repeatable, request, methods::MEMBERS_REMOVE).await
     }
 
     /// Adds the node `new_id` as [`Client::add_member`] does, and removes the member `id` when the new one votes.
@@ -61,6 +57,6 @@ impl Client {
         peer_address: &str,
     ) -> Result<v1::MemberChange, CallError> {
         let request = v1::ReplaceMemberRequest { id, new_id, peer_address: peer_address.to_owned() };
-        self.later_unary(Kind::Repeatable, request, methods::MEMBERS_REPLACE).await
+        self.unary(Kind::Repeatable, request, methods::MEMBERS_REPLACE).await
     }
 }

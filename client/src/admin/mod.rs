@@ -296,7 +296,7 @@ impl Client {
         let tenant = tenant.map(str::to_owned);
         let page = self.make_page_request(after);
         let request = v1::ListOpenRequest { tenant, page, stale: self.options.stale };
-        self.later_unary(Kind::Read, request, methods::OPERATIONS_LIST_OPEN).await
+        self.unary(Kind::Read, request, methods::OPERATIONS_LIST_OPEN).await
     }
 
     /// Ends a reservation in state USAGE_UNKNOWN with the usage that an operator gives. Repeating the call with the same
@@ -313,20 +313,20 @@ impl Client {
 
     /// Stops admissions for a subject and route. The client does not repeat a call that may have been done.
     pub async fn freeze(&self, freeze: &Freeze) -> Result<v1::FreezeResponse, CallError> {
-        let request = v1::FreezeRequest { labels: self.labels_to_change().await?, ..freeze.into() };
+        let request = v1::FreezeRequest { labels: self.subject_labels(), ..freeze.into() };
         self.unary(Kind::Once, request, methods::OPERATIONS_FREEZE).await
     }
 
     /// Lifts a freeze. The client does not repeat a call that may have been done.
     pub async fn unfreeze(&self, unfreeze: &Unfreeze) -> Result<v1::UnfreezeResponse, CallError> {
-        let request = v1::UnfreezeRequest { labels: self.labels_to_change().await?, ..unfreeze.into() };
+        let request = v1::UnfreezeRequest { labels: self.subject_labels(), ..unfreeze.into() };
         self.unary(Kind::Once, request, methods::OPERATIONS_UNFREEZE).await
     }
 
     /// Books an adjustment. Repeating the call books nothing twice: the same id gives the same receipt.
     pub async fn adjust(&self, adjust: &Adjust) -> Result<v1::AdjustResponse, CallError> {
         let mut request = v1::AdjustRequest::from(adjust);
-        request.subject.get_or_insert_default().labels = self.labels_to_change().await?;
+        request.subject.get_or_insert_default().labels = self.subject_labels();
         self.unary(Kind::Repeatable, request, methods::OPERATIONS_ADJUST).await
     }
 
@@ -336,10 +336,8 @@ impl Client {
         let request = v1::StatusRequest { only_this };
         let sent_ms = self.local_time_ms();
         let answer = self.unary(Kind::Read, request, methods::MEMBERS_STATUS).await?;
-        if let ([member], None, true) = (answer.members.as_slice(), self.pinned(), only_this) {
-            // Members of earlier releases only report their own clock.
-            let ledger_ms = if answer.ledger_ms > 0 { answer.ledger_ms } else { member.clock_ms };
-            self.core().clock.heard(ledger_ms, sent_ms, self.local_time_ms());
+        if only_this && self.pinned().is_none() {
+            self.core().clock.heard(answer.ledger_ms, sent_ms, self.local_time_ms());
         }
         Ok(answer)
     }

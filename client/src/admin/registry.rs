@@ -13,15 +13,12 @@ impl Client {
         &self,
         request: v1::WriteEntryRequest,
     ) -> Result<v1::WriteEntryResponse, CallError> {
-        self.later_unary(Kind::Repeatable, request, methods::REGISTRY_WRITE).await
+        self.unary(Kind::Repeatable, request, methods::REGISTRY_WRITE).await
     }
 
     /// One entry.
     pub async fn entry(&self, key: v1::EntryKey) -> Result<Option<v1::RegistryEntry>, CallError> {
-        Ok(self
-            .later_unary(Kind::Read, v1::GetEntryRequest { key: Some(key) }, methods::REGISTRY_GET)
-            .await?
-            .entry)
+        Ok(self.unary(Kind::Read, v1::GetEntryRequest { key: Some(key) }, methods::REGISTRY_GET).await?.entry)
     }
 
     /// One page of a space.
@@ -29,6 +26,6 @@ impl Client {
         &self,
         request: v1::ListEntriesRequest,
     ) -> Result<v1::ListEntriesResponse, CallError> {
-        self.later_unary(Kind::Read, request, methods::REGISTRY_LIST).await
+        self.unary(Kind::Read, request, methods::REGISTRY_LIST).await
     }
 }

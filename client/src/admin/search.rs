@@ -14,7 +14,7 @@ impl Client {
         mut request: v1::SearchTenantsRequest,
     ) -> Result<v1::SearchTenantsResponse, CallError> {
         request.stale |= self.options.stale;
-        self.later_unary(Kind::Read, request, methods::SEARCH_TENANTS).await
+        self.unary(Kind::Read, request, methods::SEARCH_TENANTS).await
     }
 
     /// A page of the credentials, without their secrets.
@@ -23,7 +23,7 @@ impl Client {
         mut request: v1::SearchKeysRequest,
     ) -> Result<v1::ListCredentialsResponse, CallError> {
         request.stale |= self.options.stale;
-        self.later_unary(Kind::Read, request, methods::SEARCH_KEYS).await
+        self.unary(Kind::Read, request, methods::SEARCH_KEYS).await
     }
 
     /// The balances of totals that are nearest to their limit, or that are the largest.
@@ -32,7 +32,7 @@ impl Client {
         mut request: v1::SearchBalancesRequest,
     ) -> Result<v1::SearchBalancesResponse, CallError> {
         request.stale |= self.options.stale;
-        self.later_unary(Kind::Read, request, methods::SEARCH_BALANCES).await
+        self.unary(Kind::Read, request, methods::SEARCH_BALANCES).await
     }
 
     /// The shared rates, the quotas of providers, and each other balance for which requests wait.
@@ -40,7 +40,7 @@ impl Client {
         &self,
         request: v1::SearchRatesRequest,
     ) -> Result<v1::SearchRatesResponse, CallError> {
-        self.later_unary(Kind::Read, request, methods::SEARCH_RATES).await
+        self.unary(Kind::Read, request, methods::SEARCH_RATES).await
     }
 
     /// A page of the active freezes.
@@ -49,7 +49,7 @@ impl Client {
         mut request: v1::SearchFreezesRequest,
     ) -> Result<v1::SearchFreezesResponse, CallError> {
         request.stale |= self.options.stale;
-        self.later_unary(Kind::Read, request, methods::SEARCH_FREEZES).await
+        self.unary(Kind::Read, request, methods::SEARCH_FREEZES).await
     }
 
     /// All freezes of all tenants, or of one.
@@ -70,17 +70,17 @@ impl Client {
     /// characters.
     pub async fn search_twins(&self, subjects: Vec<v1::TwinSubject>) -> Result<Vec<v1::Twin>, CallError> {
         let request = v1::SearchTwinsRequest { subjects };
-        Ok(self.later_unary(Kind::Read, request, methods::SEARCH_TWINS).await?.twins)
+        Ok(self.unary(Kind::Read, request, methods::SEARCH_TWINS).await?.twins)
     }
 
     /// The active plan's name for tokens, such as `credits`. Every credential may ask.
     pub async fn unit_name(&self) -> Result<Option<String>, CallError> {
         let request = v1::UnitNameRequest { stale: self.options.stale };
-        Ok(self.later_unary(Kind::Read, request, methods::SEARCH_UNIT_NAME).await?.unit_name)
+        Ok(self.unary(Kind::Read, request, methods::SEARCH_UNIT_NAME).await?.unit_name)
     }
 
     /// The last audit of the asked member since its start. Choose the member with [`Client::at`].
     pub async fn last_audit(&self) -> Result<Option<v1::LastAudit>, CallError> {
-        Ok(self.later_unary(Kind::Read, v1::LastAuditRequest {}, methods::SEARCH_LAST_AUDIT).await?.audit)
+        Ok(self.unary(Kind::Read, v1::LastAuditRequest {}, methods::SEARCH_LAST_AUDIT).await?.audit)
     }
 }

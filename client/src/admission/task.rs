@@ -83,7 +83,6 @@ impl LimiterState {
             self.report_unheld(unheld, &context.checked).await;
         }
         let UsageToBook { end, details, is_unknown } = usage;
-        self.accounting.traffic.count_envoy_usage(request, end.actual);
         key_claim.end(&end);
         let details = self.admission.make_details(details);
         match execution {

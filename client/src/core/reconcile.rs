@@ -35,13 +35,9 @@ enum Stage {
     Start,
     Settle,
     Release,
-    /// Settles unknown usage by its receipt.
-    Resolve,
     Correct,
     /// Asks for the receipt of an operation that was running when its gateway crashed.
     FirstReceipt,
-    /// Asks for the receipt, because the ledger has marked the usage as unknown.
-    Resolving,
     /// Asks for the receipt, to correct a settlement by estimate.
     Correcting,
 }
@@ -104,27 +100,24 @@ impl Reconcile {
                 let operation = self.operation.clone();
                 self.submit(Stage::Start, Command::Start(Start { id, operation }))
             }
-            Some(ended) => self.settle(Stage::Settle, *ended),
+            Some(ended) => self.settle(*ended),
         }
     }
 
     /// The step after [`ReconcileStep::Write`].
     pub fn written(&mut self) -> ReconcileStep {
-        self.ended.map_or(ReconcileStep::End(Reconciled::Later), |ended| self.settle(Stage::Settle, ended))
+        self.ended.map_or(ReconcileStep::End(Reconciled::Later), |ended| self.settle(ended))
     }
 
     /// The step after [`ReconcileStep::AskReceipt`]. `None`: there is no receipt, or not yet.
     pub fn on_receipt(&mut self, actual: Option<Amounts>) -> ReconcileStep {
         match (self.stage, actual) {
-            (Stage::Resolving, Some(actual)) => {
-                self.settle(Stage::Resolve, OperationEnd { actual, estimated: false })
-            }
             (Stage::Correcting, Some(actual)) => {
                 let id = self.id;
                 let operation = self.operation.clone();
                 self.submit(Stage::Correct, Command::Correct(Correct { id, operation, actual }))
             }
-            (Stage::Resolving | Stage::Correcting, None) => ReconcileStep::End(Reconciled::Unknown),
+            (Stage::Correcting, None) => ReconcileStep::End(Reconciled::Unknown),
             (_, actual) => {
                 let ended = match actual {
                     Some(actual) => OperationEnd::used(actual),
@@ -164,7 +157,7 @@ impl Reconcile {
         let has_run = self.ended.is_some_and(|ended| ended.used_something());
         match (self.stage, state) {
             // The start never arrived, so the reservation is released.
-            (Stage::Settle | Stage::Resolve, Some(State::Reserved | State::Expiring)) => {
+            (Stage::Settle, Some(State::Reserved | State::Expiring)) => {
                 self.submit(Stage::Release, Command::Release(Release { id: self.id }))
             }
             // A reserve that also starts the operation may still be on its way. The release closes the id.
@@ -172,8 +165,6 @@ impl Reconcile {
                 self.submit(Stage::Release, Command::Release(Release { id: self.id }))
             }
             (Stage::Release, _) if is_soon_valid(self.id, &failure) => ReconcileStep::End(Reconciled::Later),
-            // Before rules version 10, an estimate cannot settle unknown usage.
-            (Stage::Settle, Some(State::UsageUnknown)) => self.ask_for_receipt(Stage::Resolving),
             // The start arrived after all, so settle again.
             (Stage::Release, Some(State::Started | State::UsageUnknown)) => self.written(),
             (Stage::Release, _) => ReconcileStep::End(Reconciled::Over),
@@ -194,10 +185,10 @@ impl Reconcile {
         ReconcileStep::AskReceipt
     }
 
-    fn settle(&mut self, stage: Stage, OperationEnd { actual, estimated }: OperationEnd) -> ReconcileStep {
+    fn settle(&mut self, OperationEnd { actual, estimated }: OperationEnd) -> ReconcileStep {
         let id = self.id;
         let operation = self.operation.clone();
-        self.submit(stage, Command::Settle(Settle { id, operation, actual, estimated }))
+        self.submit(Stage::Settle, Command::Settle(Settle { id, operation, actual, estimated }))
     }
 
     fn submit(&mut self, stage: Stage, command: Command) -> ReconcileStep {

@@ -69,14 +69,6 @@ fn who_was_killed_asks_for_a_receipt_and_then_guesses() {
 }
 
 #[test]
-fn a_guess_does_not_end_usage_that_is_unknown() {
-    let mut guessed = of(Some(OperationEnd { actual: Amounts::NONE, estimated: true }));
-    assert_eq!(word(&guessed.begin()), "settle about");
-    assert_eq!(guessed.on_answer(refused(State::UsageUnknown)), ReconcileStep::AskReceipt);
-    assert_eq!(guessed.on_receipt(None), ReconcileStep::End(Reconciled::Unknown));
-}
-
-#[test]
 fn a_start_that_comes_late_is_settled_after_all() {
     let mut unused = of(Some(OperationEnd { actual: tokens(0), estimated: false }));
     assert_eq!(word(&unused.begin()), "settle 0");

@@ -95,14 +95,13 @@ impl Client {
     /// The call never raises an amount, so it can be repeated.
     ///
     /// # Errors
-    /// - *Invalid* with UNSUPPORTED before rules version 15.
     /// - *Rejected* with WRONG_STATE unless it is STARTED, and with CONFLICT if it was started with another operation.
     pub async fn lower_hold(&self, lower: &LowerHold) -> Result<(), CallError> {
         // That a gateway is the sender matters only for commands that make a reservation.
         let (_, caller_tenant) = encode_sender(self.sender.as_ref());
         let request =
             v1::LowerHoldRequest { caller_tenant: caller_tenant.map(str::to_owned), ..lower.into() };
-        self.later_unary(Kind::Repeatable, request, methods::LEDGER_LOWER_HOLD).await?;
+        self.unary(Kind::Repeatable, request, methods::LEDGER_LOWER_HOLD).await?;
         Ok(())
     }
 

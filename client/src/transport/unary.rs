@@ -8,7 +8,6 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use holdfast_proto::access::STRICT_METADATA;
-use holdfast_proto::ledger::rules::RULES_VERSION_FIRST;
 use holdfast_proto::unary::{Method, UnaryMessage, call_bytes};
 use holdfast_proto::{ErrorReason, Failure};
 use holdfast_tls::NO_TLS;
@@ -47,22 +46,19 @@ struct UnaryCall {
     path: &'static str,
     message: Bytes,
     read: fn(Bytes) -> Result<Answer, Status>,
-    /// Whether the first release lacks the method.
-    is_later: bool,
 }
 
 impl UnaryCall {
-    fn new<M: UnaryMessage, R: UnaryMessage>(method: Method<M, R>, message: &M, is_later: bool) -> Self {
+    fn new<M: UnaryMessage, R: UnaryMessage>(method: Method<M, R>, message: &M) -> Self {
         let read = |bytes| R::from_bytes(bytes).map(|answer| -> Answer { Box::new(answer) });
-        UnaryCall { path: method.path, message: message.to_bytes(), read, is_later }
+        UnaryCall { path: method.path, message: message.to_bytes(), read }
     }
 
     async fn send(&self, channel: Channel, request: Request<()>) -> Result<Answer, Status> {
         let mut grpc = bounded!(Grpc, channel);
         let request = request.map(|()| self.message.clone());
         let answer = call_bytes(&mut grpc, self.path, request).await;
-        let answer = if self.is_later { answer.map_err(translate_earlier_release_status) } else { answer };
-        (self.read)(answer?.into_inner())
+        (self.read)(answer.map_err(translate_earlier_release_status)?.into_inner())
     }
 }
 
@@ -79,17 +75,7 @@ impl Client {
         message: M,
         method: Method<M, R>,
     ) -> Result<R, CallError> {
-        downcast_answer(self.send_unary(kind, UnaryCall::new(method, &message, false)).await?)
-    }
-
-    /// As [`Client::unary`], for a method that the first release lacks.
-    pub(crate) async fn later_unary<M: UnaryMessage, R: UnaryMessage>(
-        &self,
-        kind: Kind,
-        message: M,
-        method: Method<M, R>,
-    ) -> Result<R, CallError> {
-        downcast_answer(self.send_unary(kind, UnaryCall::new(method, &message, true)).await?)
+        downcast_answer(self.send_unary(kind, UnaryCall::new(method, &message)).await?)
     }
 
     fn send_unary(&self, kind: Kind, unary: UnaryCall) -> BoxFuture<'_, Result<Answer, CallError>> {
@@ -240,7 +226,7 @@ async fn await_replacement(silent: &Dialer, since: Instant) -> String {
 pub(crate) fn unsupported_call_failure() -> Failure {
     let message = "the member does not know this call: it runs an earlier release, or this is not its port for clients. Start \
                    all members with the newer program first";
-    Failure::new(ErrorReason::Unsupported, message).with_metadata("needs", RULES_VERSION_FIRST + 1)
+    Failure::new(ErrorReason::Unsupported, message)
 }
 
 /// Translates the answer of a member that runs an earlier release and lacks the service: its gRPC library sends a bare status

@@ -243,10 +243,7 @@ async fn set_limit(
 async fn has_amount(client: &Client, subject: &LimitSubject) -> Result<bool, CallError> {
     let mut after = String::new();
     loop {
-        let page = match client.amounts_page(subject, &after).await {
-            Err(error) if error.reason() == Some(ErrorReason::Unsupported) => return Ok(false),
-            page => page?,
-        };
+        let page = client.amounts_page(subject, &after).await?;
         let is_found = page.amounts.iter().any(|entry| entry.subject.as_ref() == Some(subject));
         if is_found || page.next.is_empty() {
             return Ok(is_found);

@@ -6,7 +6,6 @@ use holdfast_ceiling::Ceiling;
 use holdfast_client::Client;
 use holdfast_client::admission::engine::link::ledger_breaker::LedgerBreaker;
 use holdfast_client::admission::engine::reports::Reports;
-use holdfast_client::admission::engine::reports::traffic::Traffic;
 use holdfast_client::admission::engine::shards::Shards;
 use holdfast_client::admission::engine::{Accounting, Admission};
 use tokio::sync::watch;
@@ -35,7 +34,6 @@ pub(crate) struct JsonApi {
     pub(crate) admission: Arc<Admission>,
     pub(super) shards: Arc<Shards>,
     pub(super) reports: Arc<Reports>,
-    pub(super) traffic: Arc<Traffic>,
     pub(super) metrics: Arc<Metrics>,
     /// The current upstreams. A reload of the configuration replaces them.
     pub(super) upstreams: watch::Receiver<Arc<Upstreams>>,
@@ -87,7 +85,6 @@ impl JsonApi {
             admission,
             shards: Arc::clone(&accounting.shards),
             reports: Arc::clone(&accounting.reports),
-            traffic: Arc::clone(&accounting.traffic),
             metrics,
             upstreams,
             recent_errors: Arc::default(),

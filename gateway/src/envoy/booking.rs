@@ -59,15 +59,13 @@ pub(super) async fn accept(
             return Ok(answer);
         }
     }
-    state.traffic.count_envoy_usage(&described.request, described.used);
     Ok(answer)
 }
 
-/// Adds a request that no limit has counted to the traffic figures and the usage record. Skips questions, the estimates
+/// Adds a request that no limit has counted to the usage record. Skips questions, the estimates
 /// of holds, and reported usage, which gets its row when it is booked.
 pub(super) fn note_uncounted(state: &EnvoyState, described: &DescribedRequest) {
     if !described.is_question() && described.reported.is_empty() && described.hold.is_none() {
-        state.traffic.count_envoy_usage(&described.request, described.used);
         state.runs.record_finished_run(
             &described.request,
             &described.labels,

@@ -6,7 +6,6 @@ use std::hash::{BuildHasher, RandomState};
 use std::str::FromStr;
 
 use holdfast_client::admission::engine::policy::NamedRequest;
-use holdfast_client::admission::engine::tools::names::replace_names_with_ids;
 use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, ErrorReason, Failure, Labels, SentLabels, Unit};
 use holdfast_proto::ledger::command::Request;
@@ -156,13 +155,6 @@ impl DescribedRequest {
             labels,
             details: Details::NONE,
         })
-    }
-
-    /// Replaces each name that does not have the syntax of an id with an id. Returns false if no name was replaced.
-    ///
-    /// During an upgrade, the ledger cannot take such names yet. With the ids it counts each tenant and user by itself.
-    pub(super) fn use_ids(&mut self) -> bool {
-        replace_names_with_ids(&mut self.request)
     }
 
     /// Whether the request has run already.
@@ -341,7 +333,6 @@ fn read_subject(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use holdfast_proto::ledger::ids::is_id;
     use prost::Message;
 
     use super::super::api::extensions::common::ratelimit::v3::rate_limit_descriptor::Entry;
@@ -415,24 +406,6 @@ mod tests {
         let mut bytes = descriptor(&[("tenant", "acme"), ("user", "")]);
         bytes.entries[1].value = vec![0xff];
         assert!(read_all(vec![bytes]).unwrap_err().detail.contains("is not UTF-8"));
-    }
-
-    #[test]
-    fn names_get_ids_for_earlier_rules() {
-        let subject = |user: &str| {
-            let mut described = read(&[&[("tenant", "acme"), ("user", user), ("route", "/api")]]).unwrap();
-            assert!(described.use_ids() && !described.use_ids());
-            let Request { tenant, user, route, .. } = described.request.plain;
-            assert_eq!(tenant.as_str(), "acme");
-            assert!(is_id(route.as_str()));
-            user.unwrap().to_string()
-        };
-        assert_eq!(subject("ada"), "ada");
-        let id = subject("auth0|5f7c");
-        assert!(is_id(&id) && id.starts_with("name-"), "{id}");
-        assert_eq!(subject("auth0|5f7c"), id);
-        assert_ne!(subject("auth0|5f7d"), id);
-        assert!(!read(&[&[("tenant", "acme")]]).unwrap().use_ids());
     }
 
     /// A later Envoy may send fields that this gateway does not know.

@@ -12,8 +12,8 @@ use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::reports::traffic::OutageResult;
 use holdfast_client::admission::engine::tools::log_throttle::LogThrottle;
 use holdfast_client::admission::engine::tools::misplaced_keys::redact_request_model;
-use holdfast_client::admission::engine::{AdmitOptions, Grant, Refusal};
-use holdfast_client::{ErrorReason, v1};
+use holdfast_client::admission::engine::{AdmitOptions, Refusal};
+use holdfast_client::v1;
 use holdfast_tls::Caller;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -143,25 +143,14 @@ impl EnvoyService {
         // Without a plan, the request's labels could not be read above, so the request cannot be decided.
         let policy = policy.ok_or_else(|| DecisionError::Unavailable(OutageCause::NoPlan.into()))?;
         let _slots = self.state.shards.count_slots(&described.request, &policy);
-        match self.admit(&mut described, until).await {
+        match self
+            .state
+            .admission
+            .admit(&described.request, &described.labels, self.options(&described, until))
+            .await
+        {
             Ok(grant) => booking::accept(&self.state, grant, &described, until, permit).await,
             Err(refusal) => self.answer_refusal(&described, refusal),
-        }
-    }
-
-    /// If the active rules version does not support a name in the request yet, asks again with ids.
-    async fn admit(&self, described: &mut DescribedRequest, until: Instant) -> Result<Grant, Refusal> {
-        loop {
-            match self
-                .state
-                .admission
-                .admit(&described.request, &described.labels, self.options(described, until))
-                .await
-            {
-                Err(Refusal::Invalid(failure))
-                    if failure.reason == ErrorReason::Unsupported && described.use_ids() => {}
-                decided => return decided,
-            }
         }
     }
 

@@ -6,7 +6,6 @@ use holdfast_client::admission::engine::operations::Operations;
 use holdfast_client::admission::engine::policy::LatestPolicy;
 use holdfast_client::admission::engine::reports::Reports;
 use holdfast_client::admission::engine::reports::runs::Runs;
-use holdfast_client::admission::engine::reports::traffic::Traffic;
 use holdfast_client::admission::engine::shards::Shards;
 use holdfast_client::admission::engine::{Accounting, Admission, BreakerSettings};
 use holdfast_proto::ledger::ids::RegionName;
@@ -30,7 +29,6 @@ pub(crate) struct EnvoyState {
     pub(super) shards: Arc<Shards>,
     pub(super) reports: Arc<Reports>,
     pub(super) runs: Arc<Runs>,
-    pub(super) traffic: Arc<Traffic>,
     pub(super) metrics: Arc<Metrics>,
     /// The gateway waits for these tasks when it stops.
     pub(super) tasks: TaskTracker,
@@ -60,7 +58,6 @@ impl EnvoyState {
             shards: Arc::clone(&accounting.shards),
             reports: Arc::clone(&accounting.reports),
             runs: Arc::clone(&accounting.runs),
-            traffic: Arc::clone(&accounting.traffic),
             metrics,
             tasks: accounting.tasks.clone(),
             config,

@@ -91,11 +91,8 @@ impl TokenForecast {
     }
 }
 
-/// The `counts` of a request's rates. `None` if it has no rates, or the ledger takes no `rate_tokens`.
+/// The `counts` of a request's rates. `None` if it has no rates.
 pub(crate) fn find_rate_weights(policy: &Policy, request: &NamedRequest) -> Option<Vec<TokenWeights>> {
-    if !policy.has_rate_tokens() {
-        return None;
-    }
     let limits = &policy.extension().limits;
     let mut weights = Vec::new();
     for rate in policy.rates_for(request) {

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use holdfast_client::admission::engine::link::outage::Outage;
-use holdfast_client::{ErrorReason, v1};
+use holdfast_client::v1;
 use holdfast_oidc::Person;
 use holdfast_proto::ledger::credential::SecretHash;
 use holdfast_proto::ledger::ids::{TenantId, UserId};
@@ -86,11 +86,9 @@ impl Credentials {
             user: user.to_string(),
             session_hash: session.map(Vec::from).unwrap_or_default().into(),
         };
-        let response = self.ask(self.client.find_person(request)).await.and_then(|response| match response {
-            // Members of earlier releases keep no people.
-            Err(error) if error.reason() == Some(ErrorReason::Unsupported) => Ok(v1::PersonRecord::default()),
-            response => response
-                .map_err(|error| ErrorAnswer::ledger_unavailable(&Outage::from_error(&self.client, &error))),
+        let response = self.ask(self.client.find_person(request)).await.and_then(|response| {
+            response
+                .map_err(|error| ErrorAnswer::ledger_unavailable(&Outage::from_error(&self.client, &error)))
         });
         let record = match response {
             Ok(record) => Arc::new(record),

@@ -31,9 +31,7 @@ mod upstreams;
 use std::collections::BTreeMap;
 
 use holdfast_proto::ledger::Unit;
-use holdfast_proto::ledger::limits::LEGS_MAX;
 use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError, PlanExtension, pattern_matches};
-use holdfast_proto::ledger::rules::MANY_LEGS;
 use holdfast_yaml::{Limits, Node, read_strict};
 
 pub use budgets::{about_new_key, above_a_wider_budget};
@@ -142,25 +140,6 @@ impl Review {
             Some(self.make_route_error(at, &[], problem))
         };
         (0..routes.len()).filter_map(check_route).collect()
-    }
-
-    /// Finds routes on which more than `LEGS_MAX` limits apply to one request. The ledger supports this only from rules
-    /// version 10 (`MANY_LEGS`) on.
-    pub fn too_many_limits(&self) -> Vec<PlanError> {
-        let limits = &self.plan.limits;
-        if limits.len() <= LEGS_MAX {
-            return Vec::new();
-        }
-        let matches: Vec<&Match> = limits.iter().map(|limit| &limit.matches).collect();
-        let too_many = |at: usize| {
-            let count = |example: Example| matches.iter().filter(|matches| example.fits(matches)).count();
-            let count = self.requests_of(at, None, &matches).map(count).find(|count| *count > LEGS_MAX)?;
-            let problem = format!(
-                "{count} limits apply to one request, so it would be refused: more than {LEGS_MAX} need rules version {MANY_LEGS}"
-            );
-            Some(self.make_route_error(at, &[], problem))
-        };
-        (0..self.plan.routes.len()).filter_map(too_many).collect()
     }
 
     /// What works only for some requests, or not as its author probably thinks. In the order of the lines.

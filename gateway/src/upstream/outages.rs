@@ -58,9 +58,7 @@ impl OutageReporter {
             let round = (shortest.unwrap_or(Duration::MAX) / 6).clamp(OUTAGE_ROUND_MIN, OUTAGE_ROUND_MAX);
             tokio::time::sleep(round).await;
             let watched = self.list_watched();
-            let has_alerts = self.admission.policy().is_some_and(|policy| policy.has_upstream_alerts());
             if let Some(registry) = Registry::for_own_tasks(&self.admission)
-                && has_alerts
                 && !watched.is_empty()
             {
                 join_all(watched.iter().map(|upstream| upstream.probe_if_idle(round))).await;

@@ -149,19 +149,6 @@ async fn the_first_plan_is_published_in_a_cluster_without_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_api_waits_for_the_rules_that_limit_a_caller_to_its_reach() {
-    let plan = crate::world::plan(
-        "",
-        "  tokens: { scope: tenant, unit: tokens, period: { limit: 5000, every: day } }\n",
-    );
-    let mut world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan).await;
-    let entry = world.gateway("a", |_| {}).await;
-    assert_eq!(with(501, &entry.get("/api/admin/plan", &[]).await)["code"], "unsupported");
-    world.upgrade().await;
-    with(200, &entry.get("/api/admin/plan", &[]).await);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_plan_that_undoes_a_publish_gets_a_warning_before_and_after() {
     let company = Company::new().await;
     let publish = async |operation: &str, body: Value| {

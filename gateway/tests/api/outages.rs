@@ -159,14 +159,29 @@ async fn units_that_were_not_held_are_booked_once_with_and_without_the_ledger() 
         with(200, &post(&first, "acme/ada", id, "settle", settled).await);
         with(status, &post(&other, "acme/ada", id, "correct", json!({"used": {"tokens": corrected}})).await);
     }
-    assert_eq!(world.used("acme", "tokens").await, 200);
+    // A correction that leaves the unit out confirms it. Held money that is not stated counts, since tokens were used.
+    let id = new_id(&world);
+    let body = json!({"route": "chat", "amounts": {"micros": 70}, "start": {}});
+    with(200, &reserve(&first, "acme/ada", id, body.clone()).await);
+    for (step, body, status) in [
+        ("settle", json!({"used": {"tokens": 10}, "estimated": true}), 200),
+        ("correct", json!({"used": {}}), 200),
+        ("correct", json!({"used": {"tokens": 0}}), 409),
+    ] {
+        with(status, &post(&first, "acme/ada", id, step, body).await);
+    }
+    let id = new_id(&world);
+    with(200, &reserve(&first, "acme/ada", id, body).await);
+    let settled = post(&first, "acme/ada", id, "settle", json!({"used": {"tokens": 10}})).await;
+    assert_eq!(settled.document()["actual"]["micros"], 70);
+    assert_eq!(world.used("acme", "tokens").await, 220);
 
     world.cluster.stop(0);
     assert!(is_kept(&hasty, "acme/ada", late, 500).await);
     drop(hasty);
     world.cluster.start(0);
     until_nothing_waits(&world.gateway("c", |_| {}).await).await;
-    assert_eq!(world.used("acme", "tokens").await, 700);
+    assert_eq!(world.used("acme", "tokens").await, 720);
     world.audit().await;
 }
 

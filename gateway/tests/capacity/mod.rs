@@ -3,7 +3,6 @@
 mod changes;
 mod failover;
 pub mod guide;
-mod legacy_wait;
 pub mod lines;
 mod now;
 mod one_wait;

@@ -9,7 +9,6 @@ use super::guide::{
     name_upstream, with_bucket,
 };
 use crate::client::{Answer, chat, read};
-use crate::cluster::Cluster;
 use crate::world::{RunningGateway, World, plan, stop_abandoned};
 
 const RATE: &str = "team-tokens";
@@ -126,18 +125,6 @@ async fn a_rate_with_room_does_not_change_the_advice_of_a_budget() {
     assert_eq!(refused.headers["x-should-retry"], "true", "{}", refused.text);
     let most = 150_000 - 128_000 - 2 * PROMPT;
     assert!(refused.text.contains(&format!("send max_tokens of at most {most}")), "{}", refused.text);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rate_holds_the_estimate_until_the_upgrade_is_finished() {
-    let rate = example_without_refill(RATE).replace("    counts: { cached: 0 }\n", "");
-    let world = World::with(Cluster::found(1, |node| node.rules_version = 14), &plan("", &rate)).await;
-    let gateway = world.gateway("a", |_| {}).await;
-    let orders = json!({"stand_in_prompt_tokens": 100, "stand_in_tokens": 20});
-    assert_eq!(gateway.chat("acme", json!({"metadata": orders})).await.status, 200);
-    assert_booked(world.used("acme", RATE).await, 120);
-    let _running = gateway.begin("acme", &[], &endless_chat(10_000)).await;
-    assert_eq!(world.line("acme", None, RATE).await.held, PROMPT + 10_000);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::eventually;
 use crate::envoy::client::{Code, EnvoyClient, Unit, header, request, told};
 use crate::world::{World, plan};
 
@@ -120,29 +120,6 @@ async fn every_name_is_counted() {
         assert_eq!(world.line("acme", Some(user), "user").await.remaining, Some(3));
     }
     assert_eq!(world.used("acme", "tenant").await, 8);
-    world.audit().await;
-}
-
-/// During an upgrade, the ledger cannot take such names yet. Each user is counted by itself all the same.
-#[tokio::test(flavor = "multi_thread")]
-async fn every_name_is_counted_under_earlier_rules() {
-    let cluster = Cluster::found(1, |node| node.rules_version = 3);
-    let world = World::with(cluster, &plan("", LIMITS)).await;
-    let envoy = EnvoyClient::new(&world, |config| config.envoy.route = "path".into()).await;
-    for user in ["auth0|5f7c", "_ada"] {
-        for left in (0..5).rev() {
-            let names: &[_] = &[("tenant", "acme"), ("user", user), ("path", "/api/v1/items")];
-            assert_eq!(told(&envoy.ask(&[names], 1).await.unwrap()), [(Code::Ok, "user", left)], "{user}");
-        }
-    }
-    let refused = envoy.ask(&[&[("tenant", "acme"), ("user", "_ada")]], 1).await.unwrap();
-    assert_eq!(told(&refused), [(Code::OverLimit, "user", 0)]);
-    assert_eq!(world.used("acme", "tenant").await, 10);
-    // So is usage that is reported afterwards.
-    let question: &[_] = &[("tenant", "acme"), ("user", "-x")];
-    assert_eq!(envoy.count(&[question], 0).await, Code::Ok);
-    assert_eq!(envoy.count(&[question], 7).await, Code::Ok);
-    assert_eq!(world.used("acme", "tenant").await, 17);
     world.audit().await;
 }
 

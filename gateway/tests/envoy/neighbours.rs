@@ -3,7 +3,7 @@
 use holdfast_client::Request;
 use holdfast_gateway::GatewayConfig;
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::eventually;
 use crate::envoy::client::{Code, EnvoyClient, header, is_undecided};
 use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
@@ -107,21 +107,4 @@ async fn the_reports_of_a_tenant_past_its_share_wait_and_delay_nobody() {
     assert_eq!(envoy.metric("holdfast_gateway_envoy_lost_total").await, 0);
     envoy.stop().await;
     assert_eq!(world.used("acme", "tokens").await, 60);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_report_from_before_the_upgrade_is_not_booked_again() {
-    let mut world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan("", TOKENS)).await;
-    let envoy = EnvoyClient::new(&world, count_tokens).await;
-    for (id, tokens, code) in [("settled", 120, Code::Ok), ("charged", 30, Code::OverLimit)] {
-        assert_eq!(report(&envoy, "acme", id, tokens).await, code);
-    }
-    wait_until_used(&world, "acme", 150).await;
-    world.upgrade().await;
-    let other = EnvoyClient::new(&world, another).await;
-    report(&other, "acme", "settled", 120).await;
-    report(&envoy, "acme", "charged", 30).await;
-    report(&other, "acme", "new", 1).await;
-    tokio::join!(envoy.stop(), other.stop());
-    assert_eq!(world.used("acme", "tokens").await, 151);
 }

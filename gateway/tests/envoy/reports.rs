@@ -1,10 +1,8 @@
 //! Questions that count nothing, and usage that Envoy reports after an answer.
 
-use futures_util::future::join_all;
 use holdfast_gateway::{EnvoyCount, EnvoyUnit, GatewayConfig};
-use holdfast_proto::ledger::rules::MODEL_NAMES;
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::eventually;
 use crate::envoy::client::{Code, EnvoyClient, Said, request, told};
 use crate::world::{World, plan};
 
@@ -84,38 +82,6 @@ async fn the_same_report_is_booked_once() {
     .await;
 }
 
-/// Before rules version 10, reports become adjustments. The ledger remembers a limited number of adjustments, so many reports are charged together.
-#[tokio::test(flavor = "multi_thread")]
-async fn reports_on_used_up_limits_are_added_up() {
-    let limits = "  tenant: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }\n\
-                  \x20 user: { scope: user, unit: tokens, period: { limit: 10, every: lifetime } }\n";
-    let world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan("", limits)).await;
-    let envoy = EnvoyClient::new(&world, count_tokens).await;
-    let ada: &[_] = &[("tenant", "acme"), ("user", "ada"), ("usage", "tokens")];
-    let descriptors = [ada];
-    assert_eq!(envoy.count(&descriptors, 10).await, Code::Ok);
-    assert_eq!(world.used("acme", "tenant").await, 10);
-    let began = std::time::Instant::now();
-    let codes = join_all((0..200).map(|_| envoy.count(&descriptors, 3))).await;
-    assert!(codes.iter().all(|code| *code == Code::OverLimit));
-    eventually("all reports are booked", async || {
-        (world.line("acme", Some("ada"), "user").await.used == 610).then_some(())
-    })
-    .await;
-    envoy.stop().await;
-    let elapsed = began.elapsed();
-    let of_user = world.line("acme", Some("ada"), "user").await.used;
-    assert_eq!((world.used("acme", "tenant").await, of_user), (610, 610));
-
-    let (mut events, mut adjusted) = (world.ledger.events(0, false, Some("acme")), 0);
-    while let Some(events) = events.next().await.unwrap() {
-        adjusted += events.iter().filter(|event| event.kind == "ADJUSTED").count();
-    }
-    // Each of the two limits gets one charge per second at most.
-    assert!((2..=2 * (elapsed.as_secs() as usize + 2)).contains(&adjusted), "{adjusted} in {elapsed:?}");
-    world.audit().await;
-}
-
 /// The gateway before a model counts requests, and reports tokens when the model has answered.
 #[tokio::test(flavor = "multi_thread")]
 async fn token_limits_hold() {
@@ -143,34 +109,4 @@ async fn token_limits_hold() {
     // The limits of money and requests are not charged with tokens.
     assert_eq!(used().await, (2, 1200));
     world.audit().await;
-}
-
-/// The second cluster is what a restore leaves. Its rules know only one name of a model.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_waiting_report_with_other_names_is_booked_under_earlier_rules() {
-    // The regional name has its own price, so `big` is its other name.
-    let limits = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }
-  of-big: { scope: tenant, unit: tokens, match: { model: big }, period: { limit: 1000, every: lifetime } }
-prices:
-  models:
-    big: { input: 3 EUR, output: 3 EUR }
-    eu.big: { input: 4 EUR, output: 4 EUR }
-";
-    let plan = plan("", limits);
-    let mut world = World::new(&plan).await;
-    // `new` would send a request. If the cluster stops before it is settled, the restore loses it.
-    let envoy = EnvoyClient::start(&world, count_tokens).await;
-    envoy.until_healthy().await;
-    world.cluster.stop(0);
-    envoy.count(&[&[("tenant", "acme"), ("usage", "tokens"), ("model", "eu.big")]], 70).await;
-    envoy.stop().await;
-
-    let restored = World::with(Cluster::found(1, |node| node.rules_version = MODEL_NAMES - 1), &plan).await;
-    let [old_dir, new_dir] = [&world, &restored].map(|world| world.config("a", |_| {}).data_dir);
-    std::fs::create_dir_all(&new_dir).unwrap();
-    std::fs::rename(old_dir.join("journal"), new_dir.join("journal")).unwrap();
-    let envoy = EnvoyClient::new(&restored, count_tokens).await;
-    eventually("the report is booked", async || (restored.used("acme", "tokens").await == 70).then_some(()))
-        .await;
-    assert_eq!(envoy.metric("holdfast_gateway_reports_lost_total").await, 0);
 }

@@ -8,13 +8,12 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
 use super::batches::{BATCHES, LARGE, MESSAGE_BATCHES, asks, create, id_of, never_asks, request, send};
-use super::lists::ids;
 use super::two_gateways::{
-    KINDS, RESPONSES, begin, begin_stream, delete, deletes, entries, holder, nothing_runs, response, slow,
+    KINDS, RESPONSES, begin, begin_stream, delete, entries, nothing_runs, response, slow,
 };
 use super::{LIMITS, world};
 use crate::client::read;
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::eventually;
 use crate::world::{RunningGateway, World, plan};
 
 async fn hasty_world() -> World {
@@ -118,32 +117,6 @@ async fn real_usage_corrects_an_estimate() {
     assert!(world.used("acme", "money").await > 10 * LARGE);
     let _gateway = anew(&world, "a", asks).await;
     nothing_runs(&world).await;
-    all_are_settled(&world).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn work_from_before_the_upgrade_moves_into_the_ledger() {
-    let mut world = World::with(Cluster::found(1, |node| node.rules_version = 11), &plan("", LIMITS)).await;
-    let (first, second) = (world.gateway("a", deletes).await, world.gateway("b", deletes).await);
-    let mut paths = Vec::new();
-    for kind in KINDS {
-        paths.push(begin(&first, kind, json!({})).await);
-    }
-    let listed = async |gateway: &RunningGateway| {
-        let page = send(gateway, "beta", "GET", MESSAGE_BATCHES).await;
-        if page.status == 200 { ids(&page.document()).len() } else { 0 }
-    };
-    assert_eq!((listed(&first).await, listed(&second).await), (1, 0));
-    world.upgrade().await;
-    eventually("the ledger has the work and the lists", async || {
-        let stored = entries(&world, "stored_objects").await.len();
-        (running(&world).await.len() == 3 && stored == 3 && listed(&second).await == 1).then_some(())
-    })
-    .await;
-    drop(first);
-    for ((tenant, _), path) in KINDS.into_iter().zip(paths) {
-        delete(&second, tenant, &holder(&second, tenant, &path).await).await;
-    }
     all_are_settled(&world).await;
 }
 

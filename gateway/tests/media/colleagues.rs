@@ -10,7 +10,6 @@ use super::lists::ids;
 use super::two_gateways::{RESPONSES, deletes, entries};
 use super::{LIMITS, world};
 use crate::client::{Answer, read};
-use crate::cluster::{Cluster, eventually};
 use crate::world::{RunningGateway, World, plan};
 
 const FILES: &str = "/v1/files";
@@ -143,20 +142,6 @@ async fn the_users_of_a_front_end_are_kept_apart_by_a_setting() {
         // Only a key for a front end can name a user.
         assert_reaches(&gateway, &[BOB, &[("x-holdfast-user", "ada")]].concat(), &own, !is_on).await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn ids_from_before_the_upgrade_stay_those_of_the_tenant() {
-    let mut world = World::with(Cluster::found(1, |node| node.rules_version = 11), &plan("", LIMITS)).await;
-    let gateway = world.gateway("a", deletes).await;
-    let earlier = store(&gateway, ADA).await;
-    world.upgrade().await;
-    eventually("the ledger has the lists", async || {
-        (entries(&world, "stored_objects").await.len() == 3).then_some(())
-    })
-    .await;
-    assert_reaches(&gateway, BOB, &earlier, true).await;
-    assert_reaches(&gateway, BOB, &store(&gateway, ADA).await, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,6 @@ use holdfast_gateway::{GatewayConfig, Upstream};
 use holdfast_proto::ledger::command::Freeze;
 use holdfast_proto::ledger::credential::Holder;
 use holdfast_proto::ledger::record::FreezeScope;
-use holdfast_proto::ledger::rules::MODEL_NAMES;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -15,7 +14,6 @@ use serde_json::{Value, json};
 
 use crate::api::reservations::with;
 use crate::client::Answer;
-use crate::cluster::{Cluster, eventually};
 use crate::record::rows;
 use crate::world::{RunningGateway, World};
 
@@ -385,18 +383,6 @@ async fn a_cap_without_a_second_slot_causes_no_false_alert_and_no_wrong_mark() {
     rows(&gateway, "where=kind=estimate&where=marks!=passed_on&tenant=serial-2", 1).await;
     rows(&gateway, "where=kind=settlement&where=marks=passed_on&tenant=serial-2", 1).await;
     world.audit().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn before_the_upgrade_a_fallback_gets_the_only_slot_too() {
-    let world = World::with(Cluster::found(1, |node| node.rules_version = MODEL_NAMES - 1), PLAN).await;
-    let gateway = start(&world, &["main", "spare"], |_| {}).await;
-    let answer = ask(&gateway, "serial", json!({"a": "504"})).await;
-    assert_eq!(answer.document()["id"], "b", "{}", answer.text);
-    eventually("the early estimate is corrected", async || {
-        (paid(&world, "serial").await == (1, 70)).then_some(())
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

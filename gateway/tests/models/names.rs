@@ -3,7 +3,6 @@
 use axum::http::StatusCode;
 use holdfast_proto::ledger::command::Freeze;
 use holdfast_proto::ledger::record::FreezeScope;
-use holdfast_proto::ledger::rules::MODEL_NAMES;
 use serde_json::json;
 
 use super::{Provider, answered, ask, gateway, refusal};
@@ -13,7 +12,7 @@ use crate::admission::shards::{POOL, ROUTE, cut_off_soon};
 use crate::api::on_shards::warm;
 use crate::api::reservations::{new_id, reserve, with};
 use crate::client::{chat, read};
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::eventually;
 use crate::relay::{Relay, Way};
 use crate::world::{World, plan};
 
@@ -142,33 +141,6 @@ async fn a_degrade_rule_holds_for_a_longer_name() {
         answered(&ask(&gateway, "acme", model).await);
         assert_eq!(provider.last().body["model"], "tiny", "{model}");
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_upgrade_adds_the_limits_of_other_names_and_moves_no_balance() {
-    let each = "  each: { scope: tenant+model, unit: requests, period: { limit: 1000, every: lifetime } }\n";
-    let limits = [
-        each,
-        &limit_on("of-big", "big", 1000),
-        &limit_on("of-fast", "fast", 1000),
-        &limit_on("of-tiny", "tiny", 1000),
-        PRICES,
-    ];
-    let cluster = Cluster::found(1, |node| node.rules_version = MODEL_NAMES - 1);
-    let mut world = World::with(cluster, &plan("", &limits.concat())).await;
-    let provider = Provider::answering(json!({})).await;
-    let gateway = gateway(&world, "a", vec![provider.named("a", &[("fast", "tiny")])]).await;
-    answered(&ask(&gateway, "acme", "eu.big").await);
-    refusal(&ask(&gateway, "acme", "fast").await, 400, "ambiguous_model");
-
-    world.upgrade().await;
-    eventually("two names of one model may have different limits", async || {
-        (ask(&gateway, "beta", "fast").await.status == 200).then_some(())
-    })
-    .await;
-    assert_eq!((world.used("beta", "of-fast").await, world.used("beta", "of-tiny").await), (1, 1));
-    answered(&ask(&gateway, "acme", "eu.big").await);
-    assert_eq!((world.used("acme", "each").await, world.used("acme", "of-big").await), (2, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]

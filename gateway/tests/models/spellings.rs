@@ -1,11 +1,9 @@
 //! Dated names and other spellings of a model, beside limits, routes, aliases and lists of allowed models.
 
-use holdfast_proto::ledger::rules::LISTED_NAMES;
 use serde_json::json;
 
 use super::{Provider, answered, ask, gateway, refusal};
 use crate::api::reservations::{new_id, reserve};
-use crate::cluster::{Cluster, eventually};
 use crate::record::rows;
 use crate::world::{World, plan};
 
@@ -81,22 +79,4 @@ async fn a_list_of_allowed_models_does_not_allow_other_spellings() {
     let gateway = gateway(&world, "a", vec![provider.named("a", &[])]).await;
     answered(&ask(&gateway, "acme", "big").await);
     refusal(&ask(&gateway, "acme", "outside/big").await, 403, "model_not_allowed");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_spelling_has_its_price_at_once_and_its_listed_name_after_the_upgrade() {
-    let cluster = Cluster::found(1, |node| node.rules_version = LISTED_NAMES - 1);
-    let mut world =
-        World::with(cluster, &(plan("", &format!("{MONEY}{}", once("of-big", "big"))) + PRICES)).await;
-    let provider = Provider::answering(json!({})).await;
-    let gateway = gateway(&world, "a", vec![provider.named("a", &[])]).await;
-    for model in ["big", "vendor/big"] {
-        answered(&ask(&gateway, "acme", model).await);
-    }
-    assert_eq!(world.used("acme", "money").await, 2 * 3 * 1_100);
-    world.upgrade().await;
-    eventually("the spelling is counted under the listed name", async || {
-        (ask(&gateway, "acme", "vendor/big").await.status == 429).then_some(())
-    })
-    .await;
 }

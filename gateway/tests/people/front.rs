@@ -94,7 +94,7 @@ async fn what_a_named_user_stores_is_that_users() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_person_stays_frozen_in_an_outage() {
-    let mut company = Company::modern(None).await;
+    let mut company = Company::modern().await;
     company.set_front_key().await;
     let open = plan("    on_unavailable: open\n", super::LIMITS);
     company.world.ledger.publish_plan(&open, None, false, "test").await.unwrap();

@@ -27,10 +27,9 @@ pub(super) async fn until(gateway: &RunningGateway, secret: &str, status: u16, w
 
 impl Company {
     /// As [`Company::new`], with room for many requests, and with the settings of the samples.
-    pub(super) async fn modern(rules_version: Option<u32>) -> Company {
+    pub(super) async fn modern() -> Company {
         let provider = Provider::start().await;
         let cluster = Cluster::found(1, |node| {
-            node.rules_version = rules_version.unwrap_or(node.rules_version);
             node.oidc = provider.settings();
             (node.oidc.choose_tenant, node.oidc.key_idle_days, node.page_entries_max) = (true, 30, 2);
         });
@@ -73,7 +72,7 @@ impl Company {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_key_of_an_old_team_stops_and_its_holder_can_remove_it() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     let mut before = company.signed_in(json!({"sub": "mo", "tenant": "acme"})).await;
     let (id, key) = company.key_by(&mut before, json!({"name": "old"})).await;
     let of_operator = company.world.key("given", "acme/mo").await;
@@ -117,7 +116,7 @@ async fn the_key_of_an_old_team_stops_and_its_holder_can_remove_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_a_group_moves_nobody() {
-    let (company, plain) = tokio::join!(Company::modern(None), Company::new());
+    let (company, plain) = tokio::join!(Company::modern(), Company::new());
     let both = json!({"sub": "ada", "tenant": ["all-hands", "beta"]});
     for (company, may_choose) in [(&company, true), (&plain, false)] {
         // Her key is older than her record.
@@ -154,7 +153,7 @@ async fn joining_a_group_moves_nobody() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_have_the_labels_that_their_person_has_now() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     let with = |project: Value| json!({"sub": "ada", "tenant": "acme", "project": project});
     let mut lea = company.signed_in(json!({"sub": "lea", "leads": "acme"})).await;
     let mut ada = company.signed_in(with(json!([]))).await;
@@ -201,7 +200,7 @@ async fn keys_have_the_labels_that_their_person_has_now() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_pause_without_a_sign_in_and_come_back_with_one_that_succeeds() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     let mut ada = company
         .signed_in(json!({"sub": "ada", "tenant": "acme", "iat": now_s() - 31 * DAY_MS / 1_000}))
         .await;
@@ -217,7 +216,7 @@ async fn keys_pause_without_a_sign_in_and_come_back_with_one_that_succeeds() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_outlasts_its_token_and_cannot_renew_itself() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     let claims = json!({"sub": "ada", "tenant": "acme", "exp": now_s() + 5});
     let (mut ada, token) = (company.signed_in(claims.clone()).await, company.provider.token(claims));
     until(&company.gateway, &token, 401, "expired").await;
@@ -243,7 +242,7 @@ async fn a_session_outlasts_its_token_and_cannot_renew_itself() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn simultaneous_sign_ins_all_count_and_a_person_has_only_so_many_sessions() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     let (ledger, token) =
         (&company.world.ledger, company.provider.token(json!({"sub": "ada", "tenant": "acme"})));
     let sign_in = || ledger.sign_in(v1::SignInRequest { token: token.clone(), ..Default::default() });
@@ -264,7 +263,7 @@ async fn simultaneous_sign_ins_all_count_and_a_person_has_only_so_many_sessions(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn claims_come_from_userinfo_if_it_is_about_the_same_person() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     company
         .provider
         .orders(|orders| orders.user_info = json!({"sub": "ada", "tenant": "acme", "name": "Ada"}));
@@ -275,22 +274,8 @@ async fn claims_come_from_userinfo_if_it_is_about_the_same_person() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn until_the_upgrade_is_finished_the_cookie_has_the_token() {
-    let mut company = Company::modern(Some(11)).await;
-    let early = company.signed_in(json!({"sub": "ada", "tenant": "acme"})).await;
-    assert!(early.secret().starts_with("ey"));
-    assert_eq!(company.by_role("operator", "POST /people/ada/freeze").await.status, 501);
-    company.world.upgrade().await;
-    eventually("the cookie still counts", async || {
-        (early.clone().me(&company.gateway, &[CONSOLE]).await.status == 200).then_some(())
-    })
-    .await;
-    assert!(company.signed_in(json!({"sub": "ada", "tenant": "acme"})).await.secret().starts_with("hfs_"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn one_freeze_stops_a_person_in_every_team_and_in_every_way() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     let Company { world, provider, .. } = &company;
     let other = world.gateway("two", |config| trust(config, provider)).await;
     let claims = json!({"sub": "mo", "tenant": "acme", "leads": "acme"});
@@ -348,7 +333,7 @@ async fn one_freeze_stops_a_person_in_every_team_and_in_every_way() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removal_ends_sessions_keys_and_tokens_and_forgets_the_name() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     let claims = json!({"sub": "mo", "tenant": "acme", "name": "Mo Salah"});
     let (mut mo, token) = (company.signed_in(claims.clone()).await, company.provider.token(claims));
     let (id, key) = company.key_by(&mut mo, json!({"name": "own"})).await;
@@ -381,7 +366,7 @@ async fn a_removal_ends_sessions_keys_and_tokens_and_forgets_the_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_stops_a_stranger_but_no_admin() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     assert_eq!(
         company.by_role("operator", "POST /people/stranger/freeze").await.document()["tenants"],
         json!([])
@@ -405,7 +390,7 @@ async fn an_operator_stops_a_stranger_but_no_admin() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leads_find_their_people_by_name_and_members_their_leads() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     let mut ada =
         company.signed_in(json!({"sub": "5f7c", "tenant": ["acme", "shop"], "name": "Ada <b>Poe"})).await;
     let mut lea = company.signed_in(json!({"sub": "9a1e", "leads": "acme", "name": "Lea"})).await;
@@ -442,7 +427,7 @@ async fn leads_find_their_people_by_name_and_members_their_leads() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_standing_follows_keys_into_other_teams_and_a_pasted_token_can_take_all_teams_away() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     let mut ada = company.signed_in(json!({"sub": "ada", "tenant": ["acme", "beta"]})).await;
     let (_, key) = company.key_by(&mut ada, json!({"name": "a", "tenant": "beta", "user": "ada"})).await;
     let operator = company.provider.token(json!({"sub": "kim", "role": "operator"}));

@@ -107,7 +107,7 @@ async fn what_is_stopped_stays_stopped_on_a_later_route_and_after_a_restart() {
         ("rotate-keys", ["", "", "faq", "aq", "faq", "faq"]),
         ("sign-out", ["fq", "fhugrq", "faq", "", "faq", "faq"]),
     ];
-    let mut company = Company::modern(None).await;
+    let mut company = Company::modern().await;
     let mut credentials = Vec::new();
     for (user, wanted) in stops {
         let claims = json!({"sub": user, "tenant": "acme"});
@@ -199,7 +199,7 @@ async fn what_is_stopped_stays_stopped_on_a_later_route_and_after_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_keys_of_a_removed_name_come_back_for_one_tenant_or_for_all() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     for tenant in ["acme", "shop"] {
         let holder = Holder::Tenant { tenant: tenant.parse().unwrap(), user: "ada".parse().ok() };
         company.world.set_key(tenant, &format!("hf_{tenant}"), holder).await;
@@ -222,7 +222,7 @@ async fn the_keys_of_a_removed_name_come_back_for_one_tenant_or_for_all() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_reason_for_a_frozen_key_is_for_its_holder_and_the_leads_of_its_team() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     let mut bob = company.signed_in(json!({"sub": "bob", "tenant": "acme"})).await;
     let (id, key) = company.key_by(&mut bob, json!({"name": "own"})).await;
     let (of_ada, of_team) =
@@ -259,7 +259,7 @@ async fn the_reason_for_a_frozen_key_is_for_its_holder_and_the_leads_of_its_team
 
 #[tokio::test(flavor = "multi_thread")]
 async fn explain_refuses_a_key_that_does_not_work() {
-    let company = Company::modern(None).await;
+    let company = Company::modern().await;
     for user in ["frozen", "removed", "working"] {
         company.world.key(user, &format!("acme/{user}")).await;
     }

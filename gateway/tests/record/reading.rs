@@ -7,7 +7,6 @@ use super::{PRICED, assert_has, hundred_tokens, rows};
 use crate::api::reservations::{new_id, report, with};
 use crate::api::schemas::Schemas;
 use crate::client::chat;
-use crate::cluster::{Cluster, eventually};
 use crate::world::{World, plan};
 
 fn column(rows: &Value, name: &str) -> Vec<Value> {
@@ -133,28 +132,6 @@ async fn refusals_name_the_caller_and_a_model_without_a_price() {
     );
     let refusals = gateway.get("/api/usage?by=refusals", &[]).await.text;
     assert!(refusals.contains("no price for new"), "{refusals}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_running_gateway_counts_sums_until_the_upgrade_and_details_after_it() {
-    let mut world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan("", PRICED)).await;
-    let gateway = world.gateway("a", |config| config.traffic_round_ms = 20).await;
-    let ask = async || {
-        with(200, &gateway.chat("acme", json!({"max_tokens": 40, "metadata": hundred_tokens()})).await)
-    };
-    ask().await;
-    eventually("the request is in the sums", async || {
-        (gateway.get("/api/usage?by=models", &[]).await.document()["micros"] == 490).then_some(())
-    })
-    .await;
-    assert_eq!(with(501, &gateway.get("/api/usage/rows", &[]).await)["code"], "unsupported");
-    world.upgrade().await;
-    eventually("the gateway sends details", async || {
-        gateway.chat("acme", json!({"max_tokens": 1})).await;
-        let page = gateway.get("/api/usage/rows?status=200", &[]).await.document();
-        page["rows"].get(0).map(drop)
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use holdfast_gateway::GatewayConfig;
-use holdfast_proto::ledger::rules::MODEL_NAMES;
 use serde_json::json;
 
 use super::{PRICED, TRACE_ID, TRACEPARENT, assert_has, hundred_tokens, rows, sum};
@@ -12,7 +11,7 @@ use crate::admission::shards::{POOL, ROUTE, cut_off_soon, warm};
 use crate::api::on_shards::{self, started};
 use crate::api::reservations::{new_id, post, reserve, with};
 use crate::client::{chat, read};
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::eventually;
 use crate::world::{RunningGateway, World, plan};
 
 /// Kills a gateway once its journal has this text. Returns the journal.
@@ -149,7 +148,7 @@ async fn requests_of_an_open_route_arrive_once_also_from_an_old_journal() {
 /// The second cluster is what a restore leaves: it has earlier rules, and lacks the reservation.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn the_journal_is_emptied_into_a_ledger_with_earlier_rules() {
+async fn the_journal_is_emptied_into_a_restored_ledger() {
     // The regional name has its own price, so `big` is its other name.
     let limits =
         "  rate: { scope: tenant, unit: tokens, match: { model: big }, bucket: { amount: 90_000, per: 1m } }
@@ -176,7 +175,7 @@ prices:
     with(200, &gateway.chat("the-last", json!({"model": "eu.big", "max_tokens": 1})).await);
     kill(gateway, &config, "the-last").await;
 
-    let restored = World::with(Cluster::found(1, |node| node.rules_version = MODEL_NAMES - 1), &plan).await;
+    let restored = World::new(&plan).await;
     let config = restored.config("a", |_| {});
     fs::create_dir_all(&config.data_dir).unwrap();
     fs::rename(journal, config.data_dir.join("journal")).unwrap();

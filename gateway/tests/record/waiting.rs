@@ -3,11 +3,10 @@
 use std::time::Instant;
 
 use holdfast_client::Request;
-use holdfast_proto::ledger::rules::MODEL_NAMES;
 use serde_json::{Value, json};
 
 use super::{assert_has, rows};
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::eventually;
 use crate::world::{RunningGateway, World, plan};
 
 const SLOT: &str = "  slot: { scope: tenant, unit: slots, concurrency: { limit: 1 }, wait_max: 1m }\n";
@@ -47,17 +46,6 @@ async fn only_a_chat_that_has_waited_has_waited_ms() {
         json!({"waited_ms": null, "waited_for": null}),
     );
     assert_has(&rows(&gateway, "where=waited_ms%3E=1", 1).await[0], json!({"id": row["id"]}));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_row_has_waited_ms_under_earlier_rules() {
-    let cluster = Cluster::found(1, |node| node.rules_version = MODEL_NAMES - 1);
-    let world = World::with(cluster, &plan("", SLOT)).await;
-    let gateway = world.gateway("a", |_| {}).await;
-    assert_has(
-        &chat_after_a_wait(&world, &gateway).await,
-        json!({"status": 200, "waited_ms": null, "waited_for": null}),
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

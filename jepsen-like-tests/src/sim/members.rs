@@ -81,7 +81,7 @@ pub(super) async fn replace(world: &World, lost: u64) {
 /// Removes a lost member from the membership, so that it no longer counts for the quorum.
 async fn remove_lost_member(world: &World, lost: u64) {
     let remove = |leader: SimNode<Sim>, _: Arc<dyn Transport>| async move {
-        let change = leader.remove_member(lost, true, SimInstant::now() + ATTEMPT).await?;
+        let change = leader.remove_member(lost, SimInstant::now() + ATTEMPT).await?;
         if change.done { Ok(()) } else { Err(MembershipError::Refused("it is not done yet".to_owned())) }
     };
     if change(world, &format!("removing node {lost}"), remove).await {

@@ -27,6 +27,10 @@ impl Book {
         self.check_operation(&row, &correct.operation)?;
         let state = self.current_state(&row);
         let Some(ended) = &row.ended else { return Err(Refusal::WrongState { state }) };
+        // A report is an estimate only as a part of a reservation, and is corrected with that.
+        if row.estimate().is_some() && row.extras.as_ref().is_some_and(|extras| extras.reported) {
+            return Err(Refusal::Conflict { state });
+        }
         let actual = corrected_amounts(&row, &ended.actual, &correct.actual)?;
         self.correct_usage(row_index, row, actual, context.details)
     }

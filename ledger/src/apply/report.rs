@@ -96,13 +96,17 @@ impl Book {
         let Some(before) = row.ended.as_ref().filter(|_| is_rest).map(|ended| ended.actual) else {
             return Err(conflict);
         };
+        let correction = row.estimate().and_then(|estimate| estimate.correction.as_ref());
+        let before = correction.map_or(before, |correction| correction.actual);
         let Ok(actual) = corrected_amounts(&row, &before, &report.request.amounts) else {
             return Err(conflict);
         };
-        if actual == before {
-            Ok(CommandOutcome::Reservation(row_index))
-        } else if settled.estimate().is_some_and(|estimate| estimate.correction.is_some()) {
+        let is_corrected =
+            |row: &BookReservation| row.estimate().map(|estimate| estimate.correction.is_some());
+        if (is_corrected(settled), is_corrected(&row)) == (Some(true), Some(false)) {
             self.correct_usage(row_index, row, actual, details)
+        } else if actual == before {
+            Ok(CommandOutcome::Reservation(row_index))
         } else {
             Err(conflict)
         }

@@ -145,16 +145,15 @@ impl Book {
         self.entry.rows.reversals.insert(self.header.last_row, reverse.clone());
         let id = booking.id;
         let actor = actor.clone();
-        let act = if self.header.rules_version >= REFUND_EFFECTS {
-            let tenant = booking.who.tenant.clone();
-            let user = booking.who.user.clone();
-            let currency = booking.currency.clone();
-            Refund { id, tenant, user, returned: part.returned, currency, reason: reason.clone() }
-                .to_act(actor)
-        } else {
-            Act { kind: REVERSED.to_owned(), actor, what: format!("usage of {id} was taken back") }
-        };
-        self.push_event(EventKind::Acted(Box::new(act)));
+        if self.header.rules_version < REFUND_EFFECTS {
+            let act = Act { kind: REVERSED.to_owned(), actor, what: format!("usage of {id} was taken back") };
+            return self.push_event(EventKind::Acted(Box::new(act)));
+        }
+        let tenant = booking.who.tenant.clone();
+        let user = booking.who.user.clone();
+        let currency = booking.currency.clone();
+        let refund = Refund { id, tenant, user, returned: part.returned, currency, reason: reason.clone() };
+        self.push_event(EventKind::Acted(Box::new(refund.to_act(actor))));
     }
 
     fn build_reversal_answer(&self, reverse: &Reverse, part: Part, is_new: bool) -> Answer {

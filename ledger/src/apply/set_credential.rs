@@ -64,7 +64,10 @@ impl Book {
 
     /// Most credentials under the active rules.
     pub(crate) fn credentials_max(&self) -> usize {
-        if self.header.rules_version >= KEY_OPTIONS { CREDENTIALS_MAX } else { CREDENTIALS_MAX_EARLIER }
+        if self.header.rules_version < KEY_OPTIONS {
+            return CREDENTIALS_MAX_EARLIER;
+        }
+        CREDENTIALS_MAX
     }
 
     /// Returns false if the same credential with the same options is stored already.

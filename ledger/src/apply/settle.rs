@@ -192,11 +192,8 @@ impl Book {
         let id = row.id;
         let lane = row.lane();
         let (scope, labels, frozen) = self.scope_to_freeze(row, breach);
-        let used = if self.header.rules_version >= NARROW_FREEZES {
-            actual.get(breach.unit).unwrap_or(0)
-        } else {
-            0
-        };
+        let used =
+            if self.header.rules_version < NARROW_FREEZES { 0 } else { actual.get(breach.unit).unwrap_or(0) };
         let named = breach.leg.or_else(|| self.narrowest_leg(row, breach.unit));
         if frozen > Level::Global
             && let Some(named) = named

@@ -114,7 +114,6 @@ pub use accounts::statements::StatementDraft;
 pub use labels::SetByCommands;
 pub use query::top::Top;
 pub use snapshot::BookSnapshot;
-pub use snapshot::retained::Retained;
 
 pub(crate) use accounts::touch::keep_largest_debt;
 pub(crate) use accounts::withheld::Withheld;
@@ -443,11 +442,12 @@ impl Book {
         std::mem::take(&mut self.entry.effects)
     }
 
-    /// Runs `apply`, and makes no effects for the reservations that end meanwhile. Returns its result and the number of
-    /// these reservations. A node uses this if its history index has no room for them.
-    pub fn without_endings<T>(&mut self, apply: impl FnOnce(&mut Book) -> T) -> (T, usize) {
-        self.entry.endings_left_out = Some(0);
-        (apply(self), self.entry.endings_left_out.take().unwrap_or(0))
+    /// Runs `apply`, and makes no effects for the reservations that end meanwhile. Only the history index needs them.
+    pub fn without_endings<T>(&mut self, apply: impl FnOnce(&mut Book) -> T) -> T {
+        self.entry.skips_endings = true;
+        let result = apply(self);
+        self.entry.skips_endings = false;
+        result
     }
 
     fn extend_calendar(&mut self, bounds: &crate::command::EpochBounds) {

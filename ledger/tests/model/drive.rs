@@ -11,7 +11,7 @@ use holdfast_ledger::plan::Calendar;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::shadow::{ShadowDecision, Undecided};
-use holdfast_ledger::{Answer, Book, Effect, QuotaLine, Receipt, Refusal, ReservationId};
+use holdfast_ledger::{Answer, Book, QuotaLine, Refusal, ReservationId};
 
 use crate::compare::{
     compare_answer, compare_drains, compare_freezes, compare_quotas, compare_shadow, compare_statements,
@@ -91,8 +91,6 @@ struct Run<'s> {
     observer: Book,
     model: Model,
     answers: Vec<Answer>,
-    /// All effects for a history index, each with its revision.
-    told: Vec<(u64, Effect)>,
     record: UsageRecord,
     bookings: Bookings,
     index: u64,
@@ -102,7 +100,7 @@ struct Run<'s> {
 impl<'s> Run<'s> {
     fn new(script: &'s Script, tamper: Option<Tamper>) -> Self {
         let (book, twin, follower) = (Book::new(), Book::new(), Book::new());
-        let (model, answers, told) = (Model::default(), Vec::new(), Vec::new());
+        let (model, answers) = (Model::default(), Vec::new());
         let (left_out, index, stamp_ms) = (BTreeSet::new(), 0, BEGIN_MS);
         Run {
             script,
@@ -114,7 +112,6 @@ impl<'s> Run<'s> {
             observer: Book::new(),
             model,
             answers,
-            told,
             record: UsageRecord::default(),
             bookings: Bookings::default(),
             index,
@@ -210,8 +207,6 @@ impl<'s> Run<'s> {
         }
         self.record.take(&mut self.book).map_err(|text| difference(0, text))?;
         self.bookings.take(&self.book);
-        self.told.extend(effects.into_iter().filter_map(with_revision));
-        self.check_retained().map_err(|text| difference(0, text))?;
         if steps.iter().any(|step| step.restores) {
             self.restore().map_err(|text| difference(0, text))?;
         }
@@ -274,28 +269,6 @@ impl<'s> Run<'s> {
             return Err("a restored book has another digest".to_owned());
         }
         self.twin = restored;
-        Ok(())
-    }
-
-    /// Checks that a rebuilt history index gets every end and event since the revision that the snapshot names as complete, for
-    /// all records and for only the newest ones.
-    fn check_retained(&mut self) -> Result<(), String> {
-        let frozen = self.twin.snapshot();
-        for records_max in [usize::MAX, 3] {
-            let retained = frozen.retained(records_max);
-            let from = retained.complete_from_revision;
-            let retained: Vec<_> = retained.filter_map(with_revision).collect();
-            if retained.len() > records_max || !retained.is_sorted_by_key(|(revision, _)| *revision) {
-                return Err(format!("too much is retained, or out of order: {retained:#?}"));
-            }
-            for (revision, effect) in self.told.iter().filter(|(revision, _)| *revision >= from) {
-                if !retained.contains(&(*revision, effect.clone())) {
-                    return Err(format!(
-                        "complete from {from}, but this of {revision} is not retained: {effect:#?}"
-                    ));
-                }
-            }
-        }
         Ok(())
     }
 
@@ -379,22 +352,6 @@ fn is_full(answer: &Answer) -> bool {
         }
         other => matches!(other, Answer::Refused(Refusal::TooManyValues { .. })),
     }
-}
-
-/// Statements have no revision and are not retained.
-fn with_revision(effect: Effect) -> Option<(u64, Effect)> {
-    let revision = match &effect {
-        Effect::Ended(receipt) => receipt.correction().map(|c| c.revision).or(receipt.ended_revision)?,
-        Effect::Event(event) => event.revision,
-        Effect::Statement(_) => return None,
-    };
-    // An operator's confirmation changes a receipt after its end.
-    let Effect::Ended(receipt) = &effect else { return Some((revision, effect)) };
-    let mut receipt = Receipt::clone(receipt);
-    if let Some(extras) = &mut receipt.extras {
-        Arc::make_mut(extras).disputed = None;
-    }
-    Some((revision, Effect::Ended(receipt.into())))
 }
 
 /// Checks that the shadow lane does not influence the enforced one: without it, the script gives the same answers, quotas and

@@ -9,7 +9,6 @@ use holdfast_ledger::Command;
 use holdfast_ledger::credential::expiring::ExpiringKey;
 use holdfast_ledger::ids::{ActorName, CredentialId};
 use holdfast_ledger::registry::{EntryKey, EntryValue, WriteEntry, WriteId};
-use holdfast_ledger::rules::KEY_EXPIRIES;
 use holdfast_proto::{Failure, v1};
 use prost::Message;
 use tokio::time::{Instant, sleep};
@@ -27,7 +26,6 @@ pub(crate) async fn announce_expiring_keys(cx: Arc<Context>) {
         loop {
             sleep(KEY_NOTICE_PAUSE).await;
             if cx.node.seems_to_lead()
-                && cx.replica().rules_version() >= KEY_EXPIRIES
                 && let Err(failure) = cx.announce_due_keys().await
             {
                 tracing::debug!(%failure, "the expiry of keys is announced later");

@@ -52,7 +52,7 @@ use crate::propose::{Decision, ProposeError, Refused};
 use crate::raft::MemberRules;
 use crate::replica::Replica;
 use crate::signer::Signer;
-use crate::storage::history::HistoryReader;
+use crate::storage::history::HistoryArchive;
 use crate::webhooks::Deliveries;
 
 pub(crate) use access::{Access, Claim, Shares};
@@ -91,7 +91,7 @@ pub(crate) struct ContextFields {
     /// Most entries on one page of a list.
     pub(crate) page_entries_max: usize,
     /// The history index, if this node keeps one.
-    pub(crate) history: Option<HistoryReader>,
+    pub(crate) history: Option<Arc<HistoryArchive>>,
     pub(crate) readers: Readers,
     /// How long a booking can be taken back, ms.
     pub(crate) reversal_window_ms: u64,

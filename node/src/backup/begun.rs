@@ -1,14 +1,11 @@
 //! Before a node restores a backup, checks whether the restored cluster exists already. A second restore would begin a
 //! second cluster with the same id, and both would give out the same capacity.
 
-use futures_util::future::join_all;
-use holdfast_proto::v1;
-
 use super::error::BackupError;
-use crate::config::{Member, NodeConfig};
+use crate::asking::identify_others;
+use crate::config::NodeConfig;
 use crate::limits::raft::PEER_CALL_TIMEOUT;
 use crate::peers::grpc::GrpcTransport;
-use crate::peers::transport::{Lane, Transport};
 use crate::storage::{Identity, RealDisk};
 
 /// Why this node need not restore a backup, if every node of `members` asks this before each start. `None`: it has to.
@@ -32,31 +29,15 @@ pub fn why_not_needed(config: &NodeConfig) -> Result<Option<String>, BackupError
 
 /// Says which other node of `members` answers that it is a member of the configured cluster.
 pub(super) fn find_running_member(config: &NodeConfig) -> Result<Option<String>, BackupError> {
-    let others: Vec<&Member> = config.members.iter().filter(|member| member.id != config.node_id).collect();
-    if others.is_empty() {
+    if config.members.iter().all(|member| member.id == config.node_id) {
         return Ok(None);
     }
     let certificates = crate::config::tls::read_certificates(config).map_err(BackupError::Refused)?;
-    let transport = GrpcTransport::new(certificates);
-    let question = v1::IdentifyRequest { cluster_id: config.cluster_id.clone(), ..Default::default() };
-    let ask = async |member: &&Member| {
-        let peer = transport.peer(member.id, &member.peer, Lane::Control);
-        let answer = peer.identify(question.clone(), PEER_CALL_TIMEOUT).await.ok()?;
-        (!answer.members.is_empty()).then(|| {
-            format!(
-                "cluster {:?} runs already: node {} at {} is a member",
-                config.cluster_id, member.id, member.peer
-            )
-        })
-    };
-    let asking = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let answers = runtime.block_on(join_all(others.iter().map(ask)));
-        // The look-up of a name may still wait.
-        runtime.shutdown_background();
-        Ok(answers.into_iter().flatten().next())
-    };
-    // The caller's thread may belong to another runtime.
-    std::thread::scope(|scope| scope.spawn(asking).join())
-        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    let answers = identify_others(config, &GrpcTransport::new(certificates), PEER_CALL_TIMEOUT)?;
+    Ok(answers.iter().find(|(_, answer)| !answer.members.is_empty()).map(|(member, _)| {
+        format!(
+            "cluster {:?} runs already: node {} at {} is a member",
+            config.cluster_id, member.id, member.peer
+        )
+    }))
 }

@@ -240,12 +240,10 @@ impl Default for BackupPolicy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryPolicy {
-    /// Whether the node writes the index.
+    /// Whether the node keeps the index.
     pub enabled: bool,
     /// How long ended reservations and events are kept there, ms.
     pub retention_ms: u64,
-    /// Records that wait to be written there. If there are more, the node leaves them out and counts them.
-    pub queue_max: u64,
 }
 
 /// Sending events to tenants' webhooks.
@@ -352,7 +350,7 @@ impl Default for QueueBounds {
 
 impl Default for HistoryPolicy {
     fn default() -> Self {
-        HistoryPolicy { enabled: true, retention_ms: 30 * 24 * 3_600_000, queue_max: 65_536 }
+        HistoryPolicy { enabled: true, retention_ms: 30 * 24 * 3_600_000 }
     }
 }
 
@@ -364,6 +362,7 @@ impl Default for WebhookPolicy {
 
 impl Configuration for NodeConfig {
     const ENV_PREFIX: &'static str = "HOLDFAST_";
+    const REMOVED_KEYS: &'static [(&'static str, &'static str)] = &[("history.queue_max", "delete it")];
 
     fn sample() -> Self {
         let member = Member { id: 1, peer: String::new(), client: String::new(), http: String::new() };

@@ -318,6 +318,5 @@ impl Validator<'_> {
             0,
             crate::limits::BUDGET_METRICS_MAX as u64,
         );
-        self.check_range("history.queue_max", config.history.queue_max, 1, QUEUE_COMMANDS_CEILING);
     }
 }

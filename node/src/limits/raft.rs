@@ -18,6 +18,9 @@ pub const CLOCK_WAIT: Duration = Duration::from_millis(500);
 /// answered just before, when the cluster was founded.
 pub const RULES_WAIT: Duration = Duration::from_secs(1);
 
+/// How long a starting node waits for the rules versions of the others. Nodes that start together do not answer yet.
+pub const FLOOR_QUESTION_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// Interval of the checks during [`CLOCK_WAIT`] and [`RULES_WAIT`].
 pub const CLOCK_POLL: Duration = Duration::from_millis(5);
 

@@ -1,7 +1,5 @@
 //! Operators' changes of the membership: adding, promoting, removing and replacing members.
 //!
-//! `MEMBER_CHANGES` is the first rules version that can record a retired member in the book.
-//!
 //! Each call checks the requested change, stores it, and answers. The leader then completes the change (`reconciler.rs`). A
 //! repeated call does nothing twice and reports the progress.
 
@@ -10,14 +8,13 @@ pub(crate) mod bootstrap;
 pub(crate) mod newcomer;
 pub(crate) mod reconciler;
 
+use holdfast_ledger::Answer;
 use holdfast_ledger::limits::RETIRED_MEMBERS_MAX;
 use holdfast_ledger::member::RetiredMember;
-use holdfast_ledger::rules::{MEMBER_CHANGES, Need};
-use holdfast_ledger::{Answer, Command, Refusal};
 use openraft_rt::{AsyncRuntime, Instant};
 
 use crate::handle::NodeHandle;
-use crate::limits::raft::{CHANGE_DEADLINE, CHANGE_POLL, RULES_WAIT};
+use crate::limits::raft::{CHANGE_DEADLINE, CHANGE_POLL};
 use crate::peers::transport::Transport;
 use crate::propose::{LeaderAt, ProposeError, Refused};
 use crate::raft::members::{Change, ChangeError};
@@ -76,11 +73,6 @@ pub struct MemberChange {
     pub waits_for_rows: bool,
 }
 
-/// The name, in messages, of the feature that needs a later rules version.
-const REMOVAL: &str = "the removal of a member";
-const REPLACEMENT: &str = "the replacement of a member";
-const LEARNER: &str = "a member that stays a learner";
-
 impl<R: AsyncRuntime> NodeHandle<R> {
     /// Adds a member, which gets its vote when it has caught up. First asks it for its disk id.
     pub async fn add_member(
@@ -121,9 +113,6 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             self.check_known(transport, new, deadline).await?;
             return Ok(self.progress(new.node_id, false));
         }
-        if new.stays_learner {
-            self.check_rules(LEARNER, deadline).await?;
-        }
         let member = self.check_new_member(transport, new, deadline).await?;
         self.add(new.node_id, Member { stays_learner: new.stays_learner, ..member }, deadline).await
     }
@@ -150,8 +139,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         Ok(self.progress(node_id, changed))
     }
 
-    /// Removes a member permanently. `force` removes it even if the active rules version cannot record the removal. The
-    /// member's id must then never be used again.
+    /// Removes a member permanently.
     ///
     /// # Errors
     /// The other voters would not form a quorum without the member. If this node is the member, it hands leadership over and
@@ -159,17 +147,15 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     pub async fn remove_member(
         &self,
         node_id: NodeId,
-        force: bool,
         deadline: R::Instant,
     ) -> Result<MemberChange, MembershipError> {
-        self.remove(node_id, force, false, deadline).await
+        self.remove(node_id, false, deadline).await
     }
 
     /// As [`NodeHandle::remove_member`]. `lose_rows`: does not wait until another member has the whole usage record.
     pub(crate) async fn remove(
         &self,
         node_id: NodeId,
-        force: bool,
         lose_rows: bool,
         deadline: R::Instant,
     ) -> Result<MemberChange, MembershipError> {
@@ -185,11 +171,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             };
         };
 
-        // Check that the rules version and the remaining voters allow the removal.
-        let can_retire = match self.check_rules(REMOVAL, deadline).await {
-            Err(MembershipError::Propose(ProposeError::Refused(_))) if force => false,
-            checked => checked.map(|()| true)?,
-        };
+        // Check that the remaining voters allow the removal.
         if !leaving.is_retired {
             self.check(deadline, |views| views.check_removal(node_id)).await?;
         }
@@ -218,15 +200,12 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         if node_id == views.me {
             return Err(self.hand_over_and_redirect(answer_by).await);
         }
-        if can_retire && !leaving.is_retired {
+        if !leaving.is_retired {
             self.retire(leaving, deadline).await?;
         }
         drop(change_lock);
-        // The background task removes retired members. A member that could not be retired is removed here.
-        if !can_retire {
-            self.change_members(deadline, |views| views.get(node_id).map(MemberView::removal)).await?;
-        }
 
+        // The background task removes retired members.
         let done = self.wait_until_removed(node_id, answer_by).await;
         Ok(MemberChange { member, changed: !leaving.is_retired, done, ..MemberChange::default() })
     }
@@ -260,7 +239,6 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         if views.get(old).is_none() {
             return Err(self.no_member_error(old));
         }
-        self.check_rules(REPLACEMENT, deadline).await?;
         if self.replica().read(|book| book.retired_members().count()) >= RETIRED_MEMBERS_MAX {
             let why = format!("the cluster already remembers {RETIRED_MEMBERS_MAX} removed members");
             return Err(MembershipError::Refused(why));
@@ -314,27 +292,6 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             lag: view.filter(|view| view.answers).and_then(|view| view.lag),
             rows_missing: view.map(|view| view.rows_missing).filter(|missing| *missing < u64::MAX),
         }
-    }
-
-    /// Fails if the active rules version is too old for the feature `what`. Members of an earlier release could not
-    /// read such a change.
-    async fn check_rules(&self, what: &'static str, deadline: R::Instant) -> Result<(), MembershipError> {
-        if self.replica().revision() == 0 {
-            // The first command activates the newest version that all members support.
-            let give_up = deadline.min(R::Instant::now() + RULES_WAIT);
-            let common = self.inner.leadership.wait_for_common_rules(give_up).await;
-            if common.is_some_and(|common| common >= MEMBER_CHANGES) {
-                self.propose(&[Command::Tick], deadline).await?;
-            }
-        }
-        let revision = self.replica().revision();
-        let in_force = self.replica().rules_version();
-        if in_force >= MEMBER_CHANGES {
-            return Ok(());
-        }
-        let need = Need { rules_version: MEMBER_CHANGES, what: what.into() };
-        let refusal = Refusal::NeedsRules { need, in_force };
-        Err(ProposeError::Refused(Box::new(Refused { refusal, revision, at_ms: self.now_ms() })).into())
     }
 
     /// Checks the members. A new leader has not heard from all of them yet, so it repeats a check that fails.

@@ -1,6 +1,5 @@
 //! Asks a new node for its identity before the membership changes.
 
-use holdfast_ledger::rules::MEMBER_CHANGES;
 use holdfast_proto::v1;
 use openraft_rt::AsyncRuntime;
 
@@ -133,9 +132,8 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         node_id: NodeId,
         answer: &v1::IdentifyResponse,
     ) -> Result<(), MembershipError> {
-        let in_force = self.replica().rules_version();
-        // A node that sends no rules version is older than `MEMBER_CHANGES`, the version that can remove members.
-        let supports = if answer.rules_version == 0 { MEMBER_CHANGES - 1 } else { answer.rules_version };
+        let in_force = self.replica().rules_version().max(self.inner.leadership.floor());
+        let supports = answer.rules_version;
         if supports < in_force {
             return Err(MembershipError::Refused(format!(
                 "node {node_id} runs an earlier release, which supports rules up to version {supports}. Version {in_force} \

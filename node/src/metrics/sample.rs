@@ -123,8 +123,6 @@ pub struct Sample {
     pub usage_span_ms: u64,
     /// How long rows are kept, ms.
     pub usage_retention_ms: u64,
-    /// Records that the history index skipped.
-    pub history_left_out: u64,
     /// How often the history index was dropped and rebuilt.
     pub history_dropped: u64,
     /// Events delivered to webhooks.
@@ -189,6 +187,11 @@ impl SampleEncoder<'_> {
         self.gauge("learners", "Members without a vote", sample.learners)?;
         self.build_info(sample.rules_supported)?;
         self.gauge("rules_version", "The active rules version", sample.rules_version.into())?;
+        self.gauge(
+            "rules_version_supported",
+            "The newest rules version that the node supports",
+            sample.rules_supported.into(),
+        )?;
         self.gauge(
             "memory_resident_bytes",
             "Bytes of the process that are in memory",
@@ -370,7 +373,6 @@ impl SampleEncoder<'_> {
             "Segments of the usage record that usage.bytes_max has removed",
             sample.usage_removed_early,
         )?;
-        self.counter("history_left_out", "Records that the history index skipped", sample.history_left_out)?;
         self.counter("history_dropped", "How often the history index was dropped", sample.history_dropped)?;
         self.counter(
             "webhook_missed_events",

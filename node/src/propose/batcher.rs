@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use holdfast_ledger::rules::RULES_VERSION_FIRST;
+use holdfast_ledger::Command;
 use openraft_rt::{AsyncRuntime, Instant, Mpsc, MpscReceiver, Select2};
 
 use super::bounds::BoundsSchedule;
-use super::encode::encode_entry;
+use super::encode::{encode_commands, encode_entry};
 use super::{ProposeError, QueuedProposal};
 use crate::clock::ClockFault;
 use crate::limits::raft::{
@@ -49,7 +49,7 @@ pub(crate) struct Batcher<R: AsyncRuntime> {
     under_way_max: usize,
     /// A proposal that did not fit into the previous entry, or that waits for it.
     deferred: Option<QueuedProposal<R>>,
-    /// How long the first commands of a new cluster wait until all members have reported their rules version.
+    /// How long commands wait until all members have reported their rules version, in a new cluster or below the floor.
     rules_deadline: Option<R::Instant>,
 }
 
@@ -148,6 +148,9 @@ impl<R: AsyncRuntime> Batcher<R> {
             0 => Some(self.choose_initial_rules().await),
             _ => None,
         };
+        if self.leadership.is_below_floor() && !self.raise_to_floor(stamp_ms).await {
+            return self.refuse_all(first, |_| ProposeError::Late);
+        }
         let waiting = self.fill_entry(first);
         let (waiting, only_in_term) = self.refuse_used_ids(waiting);
         if waiting.is_empty() {
@@ -187,17 +190,40 @@ impl<R: AsyncRuntime> Batcher<R> {
         (new, has_new_ids.then_some(term))
     }
 
-    /// The rules version of a new cluster: the newest that all members support.
-    async fn choose_initial_rules(&mut self) -> u32 {
+    /// The newest rules version that all members support. `None` if a member has not reported in time.
+    async fn wait_for_common_rules(&mut self) -> Option<u32> {
         let give_up = *self.rules_deadline.get_or_insert_with(|| R::Instant::now() + RULES_WAIT);
-        if let Some(common) = self.leadership.wait_for_common_rules(give_up).await {
-            return common;
+        self.leadership.wait_for_common_rules(give_up).await
+    }
+
+    /// The rules version of a new cluster.
+    async fn choose_initial_rules(&mut self) -> u32 {
+        self.wait_for_common_rules().await.unwrap_or_else(|| {
+            let floor = self.leadership.floor();
+            tracing::warn!(
+                "a member has not reported its rules version, so the new cluster begins with version {floor}; \
+                 run `holdfast upgrade finish` when all members are up"
+            );
+            floor
+        })
+    }
+
+    /// Puts the raise into the log before any other command. Repeating it changes nothing. False: it is not allowed yet.
+    async fn raise_to_floor(&mut self, stamp_ms: u64) -> bool {
+        // A member that is too old has this long to answer.
+        self.wait_for_common_rules().await;
+        if !self.leadership.may_raise_to_floor() {
+            return false;
         }
+        let rules_version = self.leadership.floor();
         tracing::warn!(
-            "a member has not reported its rules version, so the new cluster begins with version {RULES_VERSION_FIRST}; \
-             run `holdfast upgrade finish` when all members are up"
+            "raising the rules from version {} to {rules_version}, the oldest that this release serves; \
+             run `holdfast doctor`, and see docs/operate/upgrades.md",
+            self.leadership.replica().rules_version()
         );
-        RULES_VERSION_FIRST
+        let raise = encode_commands(&[Command::RaiseRules { rules_version, actor: self.leadership.actor() }]);
+        self.submit_to_raft(encode_entry(stamp_ms, &[], None, [&raise].into_iter()), Vec::new(), None).await;
+        true
     }
 
     fn fill_entry(&mut self, first: QueuedProposal<R>) -> Vec<QueuedProposal<R>> {

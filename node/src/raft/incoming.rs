@@ -82,6 +82,7 @@ impl<R: AsyncRuntime> PeerServer<R> {
         self.shared.note_acknowledgements(from.node_id, &request.acknowledged);
         self.shared.note_disk_copies(&request.copies);
         self.shared.check_leader(append.vote.as_ref())?;
+        self.shared.give_way_to_old(from.node_id, request.rules_version);
         // `odd_ones` are the members whose ledger state differs from that of the majority.
         if request.odd_ones.contains(&self.shared.me()) {
             self.shared.fail_as_diverged(from.node_id, &request.digests);

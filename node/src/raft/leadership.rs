@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use holdfast_ledger::ids::ActorName;
 use openraft::ServerState;
 use openraft_rt::watch::WatchReceiver;
 use openraft_rt::{AsyncRuntime, Instant};
@@ -185,16 +186,27 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// The newest rules version that all members support, by their last reports. `None` if a report is missing.
     pub(crate) fn common_rules(&self) -> Option<u32> {
         let membership = self.shared.membership()?;
-        let reports = self.shared.reports();
-        let supports = |(id, _): (&NodeId, &Member)| {
-            if *id == self.shared.me() {
-                Some(self.shared.rules_version)
-            } else {
-                reports.get(id).map(|report| report.rules_version)
-            }
-        };
         // `None` sorts first, so one missing report gives `None`.
-        membership.nodes().map(supports).min().flatten()
+        membership.nodes().map(|(id, _)| self.shared.rules_of(*id)).min().flatten()
+    }
+
+    /// The version below which this node raises the rules by itself.
+    pub(crate) fn floor(&self) -> u32 {
+        self.shared.floor()
+    }
+
+    /// Whether the book has commands, and rules from before the floor.
+    pub(crate) fn is_below_floor(&self) -> bool {
+        self.replica().revision() > 0 && self.replica().rules_version() < self.floor()
+    }
+
+    pub(crate) fn may_raise_to_floor(&self) -> bool {
+        self.shared.may_raise_to_floor()
+    }
+
+    /// The name under which this node acts by itself.
+    pub(crate) fn actor(&self) -> Option<ActorName> {
+        format!("node-{}", self.shared.me()).parse().ok()
     }
 
     /// As [`Leadership::common_rules`], but waits for missing reports until `give_up`.

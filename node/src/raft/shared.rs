@@ -29,6 +29,7 @@ use crate::clock::StampClock;
 use crate::guards::disk_copies::Incarnations;
 use crate::guards::disk_space::LastDiskUsage;
 use crate::guards::divergence::{DivergedMember, find_diverged};
+use crate::guards::floor::{explain_too_old, floor_of};
 use crate::guards::rollback::RollbackGuard;
 use crate::metrics::counters::RaftCounters;
 use crate::peers::addresses::MovedMembers;
@@ -417,8 +418,38 @@ impl<R: AsyncRuntime> Shared<R> {
             rows: (answer.last_row, answer.rows_missing),
             disk_wait: Duration::from_millis(answer.disk_wait_ms),
         };
+        self.give_way_to_old(id, answer.rules_version);
         self.reports().insert(id, report);
         self.note_diverged(&self.diverged_members());
+    }
+
+    pub(crate) fn floor(&self) -> u32 {
+        floor_of(self.rules_version)
+    }
+
+    /// Stops this node if the other one is too old. Once the rules are at the floor, the other one stops instead.
+    pub(crate) fn give_way_to_old(&self, other: NodeId, supports: u32) {
+        if self.replica.rules_version() < self.floor()
+            && let Some(why) = explain_too_old(self.rules_version, other, supports)
+        {
+            self.fail(why);
+        }
+    }
+
+    /// Whether most voters have reported that they support the floor, and none is known to be too old.
+    pub(crate) fn may_raise_to_floor(&self) -> bool {
+        let voters = self.voters();
+        let supports = |id: &&NodeId| self.rules_of(**id) >= Some(self.floor());
+        self.fatal().is_none() && voters.iter().filter(supports).count() * 2 > voters.len()
+    }
+
+    /// The rules version that a member has reported to this node.
+    pub(crate) fn rules_of(&self, id: NodeId) -> Option<u32> {
+        if id == self.me() {
+            Some(self.rules_version)
+        } else {
+            self.reports().get(&id).map(|report| report.rules_version)
+        }
     }
 
     /// Notes the rules version of a node that has sent no report yet. 0: the node sent no version.

@@ -68,20 +68,16 @@ impl BookView {
     }
 }
 
-/// Takes the book's effects, in order. The apply task calls it, so no method may wait.
+/// Takes the book's effects, in order. The apply task calls it, so a method that waits delays every command.
 pub trait EffectSink: Send + Sync + 'static {
     /// Called once, before all other methods, with the book that the effects come from.
     fn attached(&self, _book: BookView) {}
     /// Takes the effects of the entry at `index`. Also called for entries without effects.
     fn entry_applied(&self, index: u64, effects: Vec<Effect>);
-    /// Whether the sink has room for this many effects. If not, the book makes no effects for the reservations that
-    /// end.
-    fn has_room(&self, _effects: usize) -> bool {
+    /// Whether the book makes effects for the reservations that end.
+    fn wants_endings(&self) -> bool {
         true
     }
-    /// Called before [`EffectSink::entry_applied`] with the number of ended reservations that got no effect, if there
-    /// are any.
-    fn left_out(&self, _endings: usize) {}
     /// A snapshot taken at `index` replaced the book. The effects of the entries up to `index` will not come.
     fn restored(&self, index: u64);
     /// Whether the sink reads [`AppliedRecord::digest`]. If not, the replica saves the work and passes 0.
@@ -98,7 +94,7 @@ pub trait EffectSink: Send + Sync + 'static {
 pub struct NoEffects;
 
 impl EffectSink for NoEffects {
-    fn has_room(&self, _effects: usize) -> bool {
+    fn wants_endings(&self) -> bool {
         false
     }
     fn wants_digests(&self) -> bool {
@@ -265,19 +261,15 @@ impl Replica {
         if self.rules_supported < RULES_VERSION_MAX {
             earlier_release::read_as_earlier_release(self.rules_supported, &header, &mut commands)?;
         }
-        let endings = count_endings(&commands);
         let (applied, effects) = {
             let mut book = self.book.write();
             book.offer_plans(plans);
             let revision_before = book.revision();
-            let (applied, left_out) = if self.effects.has_room(endings) {
-                (apply(&mut book, &header, &commands), 0)
+            let applied = if self.effects.wants_endings() {
+                apply(&mut book, &header, &commands)
             } else {
                 book.without_endings(|book| apply(book, &header, &commands))
             };
-            if left_out > 0 {
-                self.effects.left_out(left_out);
-            }
 
             // Record the entry before anybody can see the new book.
             if let Some(record) = &self.record {
@@ -339,16 +331,6 @@ impl Replica {
         }
         digests.push_back(digest);
     }
-}
-
-/// How many of the commands may end a reservation, and so need room for an effect.
-fn count_endings(commands: &[Command]) -> usize {
-    commands
-        .iter()
-        .filter(|command| {
-            matches!(command.plain(), Command::Settle(_) | Command::Release(_) | Command::Report(_))
-        })
-        .count()
 }
 
 fn apply_to(book: &mut Book, header: &EntryHeader, commands: &[Command]) -> AppliedCommands {

@@ -22,7 +22,7 @@ use crate::http::{Refused, StatusSource};
 use crate::limits::line::RATES_LISTED_MAX;
 use crate::metrics::Sample;
 use crate::raft::DiskUsage;
-use crate::storage::history::HistoryReader;
+use crate::storage::history::HistoryArchive;
 
 /// Reads the values that the HTTP port shows.
 pub(super) struct NodeStatusSource {
@@ -171,8 +171,7 @@ impl StatusSource for NodeStatusSource {
             usage_bytes: record.bytes(),
             usage_bytes_max: record.bytes_max(),
             usage_removed_early: record.removed_early.load(Ordering::Relaxed),
-            history_left_out: self.cx.history.as_ref().map_or(0, HistoryReader::left_out),
-            history_dropped: self.cx.history.as_ref().map_or(0, HistoryReader::dropped),
+            history_dropped: self.cx.history.as_deref().map_or(0, HistoryArchive::dropped),
             webhooks_delivered: deliveries.delivered.load(Ordering::Relaxed),
             webhooks_failed: deliveries.failed.load(Ordering::Relaxed),
             webhooks_missed: deliveries.missed.load(Ordering::Relaxed),

@@ -25,7 +25,6 @@ mod budget_metrics;
 mod clients;
 mod data;
 mod fatal;
-mod history;
 mod http_state;
 mod incoming;
 mod ports;
@@ -50,19 +49,21 @@ use tokio::sync::watch;
 use self::backup_schedule::BackupTask;
 use self::clients::Clients;
 use self::data::DataDirectory;
-use self::history::History;
 use self::usage_index::IndexThread;
 use crate::api::{Access, Context, ContextFields, Readers, Shares};
 use crate::backup::Backups;
 use crate::config::NodeConfig;
 use crate::events::EventBell;
+use crate::history::HistorySink;
 use crate::limits::{CLIENT_THREADS_MAX, DRAIN_TIMEOUT, RUNTIME_STOP_TIMEOUT};
 use crate::metrics::Metrics;
 use crate::peers::addresses::is_removal;
 use crate::peers::grpc::GrpcTransport;
-use crate::replica::EffectSink;
+use crate::replica::{EffectSink, NoEffects};
 use crate::serve::raft_thread::{RaftThread, TokioNode};
 use crate::signer::Signer;
+use crate::storage::DiskId;
+use crate::storage::history::{HistoryArchive, HistoryConfig};
 use crate::storage::usage::UsageIndex;
 
 pub use fatal::Fatal;
@@ -95,6 +96,21 @@ impl From<StartMode> for StartOptions {
     }
 }
 
+/// The history index if the node keeps one, and the sink for the book's effects.
+fn prepare_history(
+    config: &NodeConfig,
+    data: &DataDirectory,
+    disk_id: DiskId,
+) -> (Option<Arc<HistoryArchive>>, Box<dyn EffectSink>) {
+    if !config.history.enabled {
+        return (None, Box::new(NoEffects));
+    }
+    let retention_ms = config.history.retention_ms;
+    let settings = HistoryConfig { disk_id: disk_id.to_bytes(), retention_ms, ..HistoryConfig::default() };
+    let archive = Arc::new(HistoryArchive::new(&data.path().join("history"), settings));
+    (Some(Arc::clone(&archive)), Box::new(HistorySink::new(archive, retention_ms)))
+}
+
 /// A running node. [`Running::stop`] stops it cleanly. Dropping it stops it without handing leadership over.
 pub struct Running {
     node: TokioNode,
@@ -102,7 +118,7 @@ pub struct Running {
     backups: BackupTask,
     raft: RaftThread,
     runtime: Runtime,
-    history: History,
+    history: Option<Arc<HistoryArchive>>,
     indexing: IndexThread,
     data: DataDirectory,
     metrics: Arc<Metrics>,
@@ -133,6 +149,8 @@ impl Running {
         let tokens = Verifier::open_with(&config.oidc, config.access.spelling(), &config.data_dir)
             .map_err(|problem| Fatal::Start(problem.to_string()))?;
 
+        raft::check_others_releases(config, GrpcTransport::new(certificates.clone()))?;
+
         // Lock the data directory, and check that it belongs to this node.
         let data = DataDirectory::open(config)?;
         let disk_id = raft::claim_directory(config, options.mode, &data)?;
@@ -141,7 +159,7 @@ impl Running {
         // Start Raft's thread. The book's effects go to the readers of events and to the history index.
         let runtime = client_runtime()?;
         let runtime_handle = runtime.handle();
-        let (history, effects) = History::start(config, &data, disk_id)?;
+        let (history, effects) = prepare_history(config, &data, disk_id);
         let (bell, events) = EventBell::before(effects);
         let effects: Box<dyn EffectSink> = Box::new(bell);
         let peer = raft::PeerPort { listener: peer, acceptor: peer_acceptor, transport: transport.clone() };
@@ -149,11 +167,10 @@ impl Running {
         let (node, raft) = match started {
             Ok(started) => started,
             Err(error) => {
-                history.stop();
+                history.iter().for_each(|index| index.close());
                 return Err(error);
             }
         };
-        history.begin(node.replica());
 
         // Build the context that all calls of clients share.
         let index = Arc::new(UsageIndex::new(&data.path().join("usage-index")));
@@ -174,7 +191,7 @@ impl Running {
             is_on_loopback,
             bounds: (&config.queue).into(),
             page_entries_max: config.page_entries_max.max(1),
-            history: history.reader.clone(),
+            history: history.clone(),
             readers: Readers::new(Arc::clone(&index)),
             reversal_window_ms: config.usage.reversal_window_ms,
             events,
@@ -207,7 +224,7 @@ impl Running {
             Ok(started) => started,
             Err(error) => {
                 stop_raft(raft);
-                history.stop();
+                history.iter().for_each(|index| index.close());
                 return Err(error);
             }
         };
@@ -288,7 +305,7 @@ impl Running {
         };
         runtime.block_on(drained.boxed());
         stop_raft(raft);
-        history.stop();
+        history.iter().for_each(|index| index.close());
         drop(indexing);
         let failure = failure
             .map(|why| if node.is_disk_full() { data.disk_full_error(&why) } else { Fatal::Stopped(why) });

@@ -9,8 +9,11 @@ use tokio::runtime::Handle;
 
 use super::data::{DataDirectory, directory_error};
 use super::{Addresses, Fatal, StartMode, StartOptions};
+use crate::asking::identify_others;
 use crate::clock::{Clock, RealClock, WrongClock};
 use crate::config::NodeConfig;
+use crate::guards::floor::explain_too_old;
+use crate::limits::raft::FLOOR_QUESTION_TIMEOUT;
 use crate::peers::grpc::GrpcTransport;
 use crate::raft::{FoundingMember, NodeParts, Offload, RaftSettings, RaftStartMode, StartError, SyncDrive};
 use crate::recording::Recording;
@@ -19,6 +22,21 @@ use crate::serve::raft_thread::{RaftThread, TokioNode};
 use crate::storage::log::LogConfig;
 use crate::storage::{DiskId, Identity};
 use crate::usage::Retention;
+
+/// Fails if this node has data, and another node runs a release from before the floor. Changes nothing on the disk.
+pub(super) fn check_others_releases(config: &NodeConfig, transport: GrpcTransport) -> Result<(), Fatal> {
+    if config.members.is_empty()
+        || !config.data_dir.read_dir().is_ok_and(|mut entries| entries.next().is_some())
+    {
+        return Ok(());
+    }
+    let answers =
+        identify_others(config, &transport, FLOOR_QUESTION_TIMEOUT).map_err(|error| Fatal::thread(&error))?;
+    let too_old = answers
+        .iter()
+        .find_map(|(member, answer)| explain_too_old(config.rules_version, member.id, answer.rules_version));
+    too_old.map_or(Ok(()), |why| Err(Fatal::Start(why)))
+}
 
 /// Checks that the data directory belongs to this node, before anything else is written to it. If the directory is empty
 /// and the mode allows it, writes this node's identity. Returns the disk id.

@@ -71,37 +71,6 @@ const _: () = assert!(
     HISTORY_PAGE_BYTES_MAX + HISTORY_PAGE_RECORDS_MAX * 64 < holdfast_proto::limits::MESSAGE_BYTES_MAX
 );
 
-/// Default limit of records that wait for the history index: about 40 MiB of receipts, and 40 seconds of writing.
-pub const HISTORY_QUEUE_RECORDS_MAX: usize = 40_960;
-
-/// Most records that the history index writes per second: at about 30 µs of CPU for each, 3 % of a core.
-pub const HISTORY_RECORDS_PER_SECOND_MAX: u32 = 1_000;
-
-/// While records come this many times faster than the history index may write them, it cannot stay complete.
-pub const HISTORY_FLOOD_FACTOR: f64 = 4.0;
-
-/// The index then writes this many times slower, and leaves the CPU to reservations.
-pub const HISTORY_FLOOD_SLOWDOWN: f64 = 10.0;
-
-/// Shortest time between two writes of the history index. A write costs as much as some records, so records are written together.
-pub const HISTORY_WRITE_INTERVAL: std::time::Duration = std::time::Duration::from_millis(50);
-
-/// A write takes no further batch once it has this many records. Readers of the index wait for a write.
-pub const HISTORY_WRITE_RECORDS: usize = 256;
-
-/// Most records that the history index reads from the book after it lost records: two to four seconds of CPU for sled. If
-/// the book remembers more, the index reads the newest.
-pub const HISTORY_RETAINED_RECORDS_MAX: usize = 65_536;
-
-/// Records in one part of such a read of the book. Readers of the index wait for at most one part.
-pub const HISTORY_RETAINED_PART_RECORDS: usize = 512;
-
-/// Shortest time between two such reads of the book. Under a high load the index keeps losing records, and one read costs
-/// as much CPU as a minute of normal writing.
-pub const HISTORY_RETAINED_INTERVAL: std::time::Duration = std::time::Duration::from_mins(2);
-
-const _: () = assert!(HISTORY_RETAINED_RECORDS_MAX < 1 << 31);
-
 /// Largest block of the usage record, with or without compression. Blocks that the node writes are much smaller.
 pub const USAGE_BLOCK_BYTES_MAX: usize = 2 << 20;
 

@@ -64,6 +64,8 @@ impl<R: AsyncRuntime> Timers<R> {
         let now_ms = self.leadership.now_ms();
         self.leadership.replica().read(Book::next_tick_ms).is_some_and(|due_ms| due_ms <= now_ms)
             || self.bounds_are_due(now_ms)
+            // The batcher raises the rules before any command.
+            || self.leadership.is_below_floor()
     }
 
     fn bounds_are_due(&mut self, now_ms: u64) -> bool {

@@ -142,7 +142,6 @@ fn every_problem_of_content_is_said_at_once() {
         deadline_ms = 0
         [history]
         retention_ms = 1
-        queue_max = 0
     "#;
     let keys = wrong_keys(file, &[], []);
     let mut expected = [
@@ -176,7 +175,6 @@ fn every_problem_of_content_is_said_at_once() {
         "queue.message_bytes_max",
         "queue.deadline_ms",
         "history.retention_ms",
-        "history.queue_max",
     ];
     expected.sort_unstable();
     assert_eq!(keys, expected);
@@ -195,7 +193,8 @@ fn what_is_wrong_in_form_hides_no_wrong_value() {
         [queue]
         deadline_ms = 0
     "#;
-    let keys = wrong_keys(file, &[("HOLDFAST_HISTORY_QUEUE_MAX", "0")], [flag("queue.commands_max", "many")]);
+    let keys =
+        wrong_keys(file, &[("HOLDFAST_HISTORY_RETENTION_MS", "0")], [flag("queue.commands_max", "many")]);
     let mut expected = [
         "colour",
         "members[0].client",
@@ -208,7 +207,7 @@ fn what_is_wrong_in_form_hides_no_wrong_value() {
         "raft.election_ms_max",
         "raft.election_ms_max",
         "queue.deadline_ms",
-        "history.queue_max",
+        "history.retention_ms",
     ];
     expected.sort_unstable();
     assert_eq!(keys, expected);

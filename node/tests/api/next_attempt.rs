@@ -1,6 +1,6 @@
 //! A reserve that names its next attempt at an upstream: who may send it, and what the node answers.
 
-use holdfast_ledger::rules::MODEL_NAMES;
+use holdfast_ledger::rules::RULES_FLOOR;
 use holdfast_proto::{ErrorReason, v1};
 
 use crate::client::{Ledger, assert_invalid, id, reserve};
@@ -27,7 +27,7 @@ fn ask_for(upstream: &str) -> v1::ReserveRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateways_reserve_waits_for_the_quota_of_its_next_attempt() {
-    let cluster = found_with_plan(MODEL_NAMES, PLAN).await;
+    let cluster = found_with_plan(RULES_FLOOR, PLAN).await;
     let admitted = send_as_gateway(&cluster, GATEWAY, ask_for("local")).await.unwrap();
     let mut attempt = reserve(&id(), "acme", 10);
     attempt.request.as_mut().unwrap().route = "all".into();
@@ -48,7 +48,7 @@ async fn a_gateways_reserve_waits_for_the_quota_of_its_next_attempt() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenants_key_cannot_name_a_next_attempt() {
-    let cluster = found_with_plan(MODEL_NAMES, PLAN).await;
+    let cluster = found_with_plan(RULES_FLOOR, PLAN).await;
     let mut ledger = Ledger::new(cluster.channel(0));
     assert_invalid(ledger.reserve(signed(APP, ask_for("local"))).await, "next_attempt");
     let refused = send_as_gateway(&cluster, APP, ask_for("local")).await.unwrap_err();
@@ -60,7 +60,7 @@ async fn a_tenants_key_cannot_name_a_next_attempt() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_name_in_a_next_attempt_is_invalid() {
-    let cluster = found_with_plan(MODEL_NAMES, PLAN).await;
+    let cluster = found_with_plan(RULES_FLOOR, PLAN).await;
     let mut ledger = Ledger::new(cluster.channel(0));
     assert_invalid(ledger.reserve(signed(GATEWAY, ask_for(""))).await, "options.next_attempt.upstream");
 }

@@ -1,14 +1,14 @@
 //! The other names of a model and `key_only` at a node: who may send them, and from which rules version on.
 
 use holdfast_ledger::credential::Holder;
-use holdfast_ledger::rules::MODEL_NAMES;
+use holdfast_ledger::rules::RULES_FLOOR;
 use holdfast_proto::{ErrorReason, Failure, v1};
 use tonic::Request;
 use v1::batch_answer::Outcome;
 use v1::limits_client::LimitsClient;
 
 use crate::access::{ADMIN, closed, set, tenant, with};
-use crate::client::{Ledger, assert_invalid, failure, id, receipt, reserve};
+use crate::client::{Ledger, assert_invalid, id, receipt, reserve};
 use crate::cluster::{Cluster, eventually};
 
 const PLAN: &str = "schema: admissionBudget.v1
@@ -94,7 +94,7 @@ pub async fn send_as_gateway(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_gateways_and_operators_book_with_other_names() {
-    let cluster = found(MODEL_NAMES).await;
+    let cluster = found(RULES_FLOOR).await;
     let mut ledger = Ledger::new(cluster.channel(0));
     for secret in [GATEWAY, ADMIN] {
         let reserved = ledger.reserve(signed(secret, named_reserve())).await.unwrap();
@@ -119,7 +119,7 @@ async fn only_gateways_and_operators_book_with_other_names() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_gateways_retry_is_known_by_its_key_alone() {
-    let cluster = found(MODEL_NAMES).await;
+    let cluster = found(RULES_FLOOR).await;
     let first = send_as_gateway(&cluster, GATEWAY, keyed_reserve(1)).await.unwrap();
     assert_eq!(send_as_gateway(&cluster, GATEWAY, keyed_reserve(2)).await.unwrap().id, first.id);
 
@@ -127,23 +127,4 @@ async fn only_a_gateways_retry_is_known_by_its_key_alone() {
     assert!(refused.reason == ErrorReason::Invalid && refused.message.contains("key_only"), "{refused}");
     let without_mark = Ledger::new(cluster.channel(0)).reserve(signed(GATEWAY, keyed_reserve(2))).await;
     assert_invalid(without_mark, "key_only");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn both_are_refused_until_their_rules_version_is_active() {
-    let cluster = found(MODEL_NAMES - 1).await;
-    let mut ledger = Ledger::new(cluster.channel(0));
-    let mut limits = LimitsClient::new(cluster.channel(0));
-    for refused in [
-        failure(&ledger.reserve(signed(GATEWAY, named_reserve())).await.unwrap_err()),
-        failure(&ledger.report(signed(GATEWAY, named_report())).await.unwrap_err()),
-        failure(&limits.explain(signed(APP, named_explain())).await.unwrap_err()),
-        send_as_gateway(&cluster, GATEWAY, named_reserve()).await.unwrap_err(),
-        send_as_gateway(&cluster, GATEWAY, keyed_reserve(1)).await.unwrap_err(),
-    ] {
-        assert!(
-            refused.reason == ErrorReason::Unsupported && refused.message.contains("rules version 15"),
-            "{refused}"
-        );
-    }
 }

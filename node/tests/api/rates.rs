@@ -8,7 +8,7 @@ use holdfast_client::{Client, Command, Done, Request, ReservationId, State};
 use holdfast_ledger::command::Settle;
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::limits::ATTEMPT_DEADLINE_MS;
-use holdfast_ledger::rules::MODEL_NAMES;
+use holdfast_ledger::rules::RULES_FLOOR;
 use holdfast_ledger::{Amounts, Receipt, Unit};
 use holdfast_proto::{ErrorReason, v1};
 
@@ -63,7 +63,7 @@ async fn submit(client: &Client, command: Command) -> Box<Receipt> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rate_holds_and_books_the_gateways_number_once() {
-    let (cluster, [gateway, acme]) = found(MODEL_NAMES).await;
+    let (cluster, [gateway, acme]) = found(RULES_FLOOR).await;
     let reserved = send_as_gateway(&cluster, GATEWAY, likely_reserve()).await.unwrap();
     assert_eq!(reserved.legs.iter().map(|leg| leg.amount).collect::<Vec<_>>(), [5_000, 100]);
 
@@ -83,7 +83,7 @@ async fn a_rate_holds_and_books_the_gateways_number_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn neither_a_tenants_key_nor_a_gateways_caller_can_send_the_number() {
-    let (cluster, [gateway, acme]) = found(MODEL_NAMES).await;
+    let (cluster, [gateway, acme]) = found(RULES_FLOOR).await;
     let mut ledger = Ledger::new(cluster.channel(0));
     let refused = send_as_gateway(&cluster, APP, likely_reserve()).await.unwrap_err();
     assert!(refused.reason == ErrorReason::Invalid && refused.message.contains("rate_tokens"), "{refused}");
@@ -102,21 +102,9 @@ async fn neither_a_tenants_key_nor_a_gateways_caller_can_send_the_number() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_number_is_refused_until_its_rules_version_is_active() {
-    let (cluster, [gateway, _]) = found(MODEL_NAMES - 1).await;
-    let refused = send_as_gateway(&cluster, GATEWAY, likely_reserve()).await.unwrap_err();
-    assert!(
-        refused.reason == ErrorReason::Unsupported && refused.message.contains("rules version 15"),
-        "{refused}"
-    );
-    let settled = gateway.with_rate_tokens(Some(1)).submit(settle(id().parse().unwrap(), 1)).await;
-    assert_eq!(told(settled.unwrap_err()).0, ErrorReason::Unsupported);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn the_slot_of_a_silent_gateway_returns_at_the_deadline_of_its_attempt() {
-    let (cluster, [gateway, _]) = found(MODEL_NAMES).await;
+    let (cluster, [gateway, _]) = found(RULES_FLOOR).await;
     let attempt = async || {
         let mut wire = reserve(&id(), "acme", 1);
         wire.request.as_mut().unwrap().route = "all".into();
@@ -138,7 +126,7 @@ async fn the_slot_of_a_silent_gateway_returns_at_the_deadline_of_its_attempt() {
 #[ignore = "slow"]
 async fn a_tenant_with_tiny_holds_gets_no_more_of_a_line_than_an_equal_one() {
     const TURNS: u32 = 120;
-    let (_cluster, [gateway, _]) = found(MODEL_NAMES).await;
+    let (_cluster, [gateway, _]) = found(RULES_FLOOR).await;
     let turns = AtomicU32::new(0);
     // Each request uses 100 tokens. Returns the worker's number of the first `TURNS` turns.
     let work = async |tenant: &str, held: u64| {

@@ -9,7 +9,7 @@ const FLOORS: Floors = Floors {
         &["clock", "signer", "usage"],
         &["config", "replica"],
         &["peers", "audit", "events", "history", "recording"],
-        &["guards"],
+        &["guards", "asking"],
         &["raft"],
         &["propose"],
         &["handle"],

@@ -14,7 +14,7 @@ use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::{AsyncRuntime, Instant};
 
 use crate::epochs::{ask, publish, reserve};
-use crate::harness::{Now, SOON, Sim, converged, founded, put_acked, run, settled, soon, three};
+use crate::harness::{Now, SOON, Sim, converged, founded, put_acked, run, settled, soon};
 
 type Node = SimNode<SimRuntime>;
 type Changed = Result<MemberChange, MembershipError>;
@@ -55,7 +55,7 @@ async fn replace(sim: &Sim, old: u64, id: u64) -> Changed {
 }
 
 async fn remove(sim: &Sim, id: u64) -> Changed {
-    at_leader(sim, async |node| node.remove_member(id, false, soon(SOON)).await).await
+    at_leader(sim, async |node| node.remove_member(id, soon(SOON)).await).await
 }
 
 /// The members as the leader sees them, with a minus sign before those without a vote.
@@ -157,7 +157,7 @@ fn a_leader_that_is_removed_hands_over_first() {
             let (mut sim, _, leader) = founded(seed).await;
             put_acked(&sim, 1).await;
             let node = sim.node(leader).unwrap();
-            match node.remove_member(leader, false, soon(SOON)).await {
+            match node.remove_member(leader, soon(SOON)).await {
                 Err(MembershipError::NotLeader(Some(next))) => assert_ne!(next.node_id, leader),
                 other => panic!("{other:?}"),
             }
@@ -352,28 +352,5 @@ fn a_member_that_was_away_while_all_others_were_replaced_votes_when_it_is_back()
         sim.crash(dead, Loss::All, 2).await;
         put_acked(&sim, 2).await;
         assert_eq!(marks(&sim).await, 2);
-    });
-}
-
-/// Until an operator has finished an upgrade, no member of the earlier release gets something that it cannot read.
-#[test]
-fn under_earlier_rules_a_dead_member_can_be_removed_by_force_only() {
-    run(6, async {
-        let (mut sim, _) = three(6);
-        sim.settings_mut().rules_version = 5;
-        sim.found().await.unwrap();
-        let leader = settled(&sim).await;
-        put_acked(&sim, 1).await;
-        let dead = leader % 3 + 1;
-        sim.crash(dead, Loss::Nothing, 1).await;
-        let node = sim.node(leader).unwrap();
-        let refused = node.remove_member(dead, false, soon(SOON)).await.unwrap_err();
-        assert!(refused.to_string().contains("the removal of a member needs rules version 6"), "{refused}");
-        assert_eq!(members(&sim).len(), 3);
-        let removed = node.remove_member(dead, true, soon(SOON)).await.unwrap();
-        assert!(removed.changed && removed.done, "{removed:?}");
-        assert_eq!(members(&sim).len(), 2);
-        put_acked(&sim, 2).await;
-        assert_eq!(converged(&sim).await, 2);
     });
 }

@@ -1,4 +1,4 @@
-//! Members of two releases in one cluster. Members of the earlier release are simulated: they only support the first rules
+//! Members of two releases in one cluster. Members of the earlier release are simulated: they only support an earlier rules
 //! version.
 
 use std::assert_matches;
@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::command::{AdvanceWebhook, PublishPlan};
 use holdfast_ledger::ids::ActorName;
-use holdfast_ledger::rules::{RULES_VERSION_FIRST, RULES_VERSION_MAX};
-use holdfast_ledger::traffic::ReportTraffic;
+use holdfast_ledger::rules::{RULES_FLOOR, RULES_VERSION_FIRST, RULES_VERSION_MAX};
 use holdfast_ledger::{Answer, Command, Plan, Refusal};
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::RaftStartMode;
@@ -28,9 +27,9 @@ limits:
     period: { limit: 10, every: lifetime }
 ";
 
-/// Adds a key to a plan that needs the second rules version.
+/// Adds a key to a plan that needs the newest rules version.
 fn newer(plan: &str) -> String {
-    format!("{plan}statements_kept: 1h\n")
+    plan.replace("name: chat\n", "name: chat\n    settle_unknown_after: never\n")
 }
 
 async fn publish(sim: &Sim, node: u64, document: &str) -> Result<AppliedCommands, ProposeError> {
@@ -53,8 +52,7 @@ async fn mixed(seed: u64, old: &[u64]) -> Sim {
     let (mut sim, _) = three(seed);
     sim.settings_mut().snapshot_entries_kept = 2;
     for id in 1..=3 {
-        sim.settings_mut().rules_version =
-            if old.contains(&id) { RULES_VERSION_FIRST } else { RULES_VERSION_MAX };
+        sim.settings_mut().rules_version = if old.contains(&id) { RULES_FLOOR } else { RULES_VERSION_MAX };
         let bootstrap = sim.bootstrap();
         sim.start(id, bootstrap).await.unwrap();
     }
@@ -80,7 +78,7 @@ fn rules(sim: &Sim) -> Vec<u32> {
 #[test]
 fn a_new_cluster_begins_with_the_newest_rules_that_all_members_support() {
     run(1, async {
-        for (old, expected) in [(&[][..], RULES_VERSION_MAX), (&[2], RULES_VERSION_FIRST)] {
+        for (old, expected) in [(&[][..], RULES_VERSION_MAX), (&[2], RULES_FLOOR)] {
             let sim = mixed(1, old).await;
             put_acked(&sim, 1).await;
             converged(&sim).await;
@@ -111,44 +109,11 @@ fn what_an_earlier_member_does_not_know_is_refused_by_name_before_the_log() {
         let before = sim.node(1).unwrap().status().last_index;
         let refused = publish(&sim, 1, &newer(PLAN)).await.unwrap_err();
         assert!(!matches!(refused, ProposeError::Unknown(_)));
-        assert!(
-            refused.to_string().contains("the plan key statements_kept needs rules version 2"),
-            "{refused}"
-        );
-        let report = ReportTraffic {
-            gateway: "g".parse().unwrap(),
-            sequence: 1,
-            answered: Vec::new(),
-            refused: Vec::new(),
-            named: Vec::new(),
-        };
-        let report = [Command::ReportTraffic(report)];
-        let refused = sim.node(1).unwrap().propose(&report, soon(SOON)).await.unwrap_err();
-        assert!(refused.to_string().contains("a traffic report needs rules version 5"), "{refused}");
+        assert!(refused.to_string().contains("needs rules version 17"), "{refused}");
         assert_eq!(sim.node(1).unwrap().status().last_index, before, "nothing was proposed");
         let supports: Vec<_> =
             sim.node(1).unwrap().rules_of_members().into_iter().map(|member| member.supports).collect();
-        assert_eq!(supports, [Some(RULES_VERSION_MAX), Some(RULES_VERSION_MAX), Some(1)]);
-    });
-}
-
-/// An earlier program stops at a log entry with such a name, also if it is the first entry.
-#[test]
-fn a_name_that_an_earlier_member_cannot_read_is_refused_before_the_log() {
-    run(8, async {
-        let sim = mixed(8, &[3]).await;
-        lead(&sim, 1).await;
-        let tenant = "_acme".parse().unwrap();
-        let advance = [Command::AdvanceWebhook(AdvanceWebhook { tenant, cursor: 1 })];
-        for revision in [0, 1] {
-            let refused = sim.node(1).unwrap().propose(&advance, soon(SOON)).await.unwrap_err();
-            assert!(refused.to_string().contains("the tenant \"_acme\" needs rules version 4"), "{refused}");
-            assert_eq!(converged(&sim).await, revision);
-            if revision == 0 {
-                assert!(is_published(publish(&sim, 1, PLAN).await));
-            }
-        }
-        assert!(sim.nodes().all(|(_, node)| node.status().fatal.is_none()));
+        assert_eq!(supports, [Some(RULES_VERSION_MAX), Some(RULES_VERSION_MAX), Some(RULES_FLOOR)]);
     });
 }
 
@@ -184,7 +149,10 @@ fn what_an_earlier_member_does_not_know_makes_no_books_differ_in_the_log_either(
         lead(&sim, 1).await;
         // An empty book has no rules version yet, so the leader does not check the first command.
         let answered = publish(&sim, 1, &newer(PLAN)).await.unwrap();
-        assert_matches!(answered.answers[..], [Answer::Refused(Refusal::NeedsRules { in_force: 1, .. })]);
+        assert_matches!(
+            answered.answers[..],
+            [Answer::Refused(Refusal::NeedsRules { in_force: RULES_FLOOR, .. })]
+        );
         assert!(is_published(publish(&sim, 1, PLAN).await));
         assert_eq!(converged(&sim).await, 2);
         assert!(sim.nodes().all(|(_, node)| node.status().fatal.is_none()));
@@ -210,13 +178,13 @@ fn plans_and_snapshots_go_both_ways_while_members_change_places() {
                 }
                 snapshot_all(&sim).await;
                 // The member returns with the other release.
-                sim.settings_mut().rules_version = 1 + (away as u32 + round as u32) % 2;
+                sim.settings_mut().rules_version = RULES_FLOOR + (away as u32 + round as u32) % 2;
                 sim.start(away, RaftStartMode::Normal).await.unwrap();
                 converged(&sim).await;
                 assert!(sim.node(away).unwrap().status().counters.snapshots_installed >= 1);
             }
             assert!(sim.nodes().all(|(_, node)| node.status().fatal.is_none()));
-            assert_eq!(rules(&sim), [RULES_VERSION_FIRST; 3]);
+            assert_eq!(rules(&sim), [RULES_FLOOR; 3]);
         });
     }
 }
@@ -227,18 +195,87 @@ fn once_the_rules_are_raised_the_new_is_taken_and_an_earlier_program_stops_by_na
         let mut sim = mixed(5, &[3]).await;
         lead(&sim, 1).await;
         assert!(is_published(publish(&sim, 1, PLAN).await));
-        let raise = Command::RaiseRules { rules_version: 2, actor: Some(ActorName::new("ada").unwrap()) };
+        let raise = Command::RaiseRules {
+            rules_version: RULES_VERSION_MAX,
+            actor: Some(ActorName::new("ada").unwrap()),
+        };
         let answered = sim.node(1).unwrap().propose(&[raise], soon(SOON)).await.unwrap();
-        assert_eq!(answered.answers, [Answer::Rules { rules_version: 2 }]);
+        assert_eq!(answered.answers, [Answer::Rules { rules_version: RULES_VERSION_MAX }]);
         assert!(is_published(publish(&sim, 1, &newer(PLAN)).await));
         let stopped = |sim: &Sim| sim.node(3).unwrap().status().fatal.is_some();
         sim.wait_for("the earlier member stops", SOON, stopped).await.unwrap();
         let why = sim.node(3).unwrap().status().fatal.unwrap();
-        assert!(why.contains("supports rules up to version 1"), "{why}");
+        assert!(why.contains("supports rules up to version 16"), "{why}");
         // With the newer program the member continues where it stopped.
         sim.crash(3, Loss::All, 1).await;
         sim.start(3, RaftStartMode::Normal).await.unwrap();
         converged(&sim).await;
-        assert_eq!(rules(&sim), [2; 3]);
+        assert_eq!(rules(&sim), [RULES_VERSION_MAX; 3]);
     });
+}
+
+/// A cluster of the first release, with a plan. The members in `stopped` are down.
+async fn before_the_floor(seed: u64, stopped: &[u64]) -> Sim {
+    let (mut sim, _) = three(seed);
+    sim.settings_mut().rules_version = RULES_VERSION_FIRST;
+    sim.found().await.unwrap();
+    lead(&sim, 1).await;
+    assert!(is_published(publish(&sim, 1, PLAN).await));
+    converged(&sim).await;
+    for id in stopped {
+        sim.crash(*id, Loss::Nothing, seed).await;
+    }
+    sim.settings_mut().rules_version = RULES_VERSION_MAX;
+    sim
+}
+
+#[test]
+fn a_majority_raises_old_rules_to_the_floor_and_a_late_old_member_stops() {
+    for seed in holdfast_seeds::below(5) {
+        run(seed, async move {
+            let mut sim = before_the_floor(seed, &[1, 2, 3]).await;
+            for id in [1, 2] {
+                sim.start(id, RaftStartMode::Normal).await.unwrap();
+            }
+            sim.wait_for("the raise", SOON, |sim| rules(sim) == [RULES_FLOOR; 2]).await.unwrap();
+
+            sim.settings_mut().rules_version = RULES_VERSION_FIRST;
+            sim.start(3, RaftStartMode::Normal).await.unwrap();
+            sim.wait_for("it stops", SOON, |sim| sim.node(3).unwrap().status().fatal.is_some())
+                .await
+                .unwrap();
+            sim.crash(3, Loss::Nothing, seed).await;
+            put_acked(&sim, 1).await;
+            assert!(sim.nodes().all(|(_, node)| node.status().fatal.is_none()));
+        });
+    }
+}
+
+#[test]
+fn the_first_command_of_a_new_leader_has_the_rules_of_the_floor() {
+    run(9, async {
+        let mut sim = before_the_floor(9, &[1, 2, 3]).await;
+        for id in [1, 2] {
+            sim.start(id, RaftStartMode::Normal).await.unwrap();
+        }
+        let leader = settled(&sim).await;
+        assert!(is_published(publish(&sim, leader, &format!("{PLAN}statements_kept: 1h\n")).await));
+    });
+}
+
+#[test]
+fn a_new_member_gives_way_to_members_from_before_the_floor() {
+    for seed in holdfast_seeds::below(5) {
+        run(seed, async move {
+            let mut sim = before_the_floor(seed, &[1]).await;
+            sim.start(1, RaftStartMode::Normal).await.unwrap();
+            let why = |sim: &Sim| sim.node(1).unwrap().status().fatal;
+            sim.wait_for("it stops", SOON, |sim| why(sim).is_some()).await.unwrap();
+            assert!(why(&sim).unwrap().contains("Upgrade all nodes to 0.9.0 first"));
+            sim.crash(1, Loss::Nothing, seed).await;
+            put_acked(&sim, 1).await;
+            converged(&sim).await;
+            assert_eq!(rules(&sim), [RULES_VERSION_FIRST; 2]);
+        });
+    }
 }

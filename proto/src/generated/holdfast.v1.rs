@@ -9307,9 +9307,6 @@ pub struct PromoteMemberRequest {
 pub struct RemoveMemberRequest {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Remove it even if the active rules version cannot remember removed members.
-    #[prost(bool, tag = "2")]
-    pub force: bool,
     /// Remove it even if it may have rows of the usage record that no other member has.
     #[prost(bool, tag = "3")]
     pub lose_rows: bool,

@@ -60,10 +60,8 @@ impl v1::UsageCoverage {
 }
 
 impl v1::UsageReport {
-    /// As [`v1::UsageCoverage::warning`], also from a member of an earlier release.
+    /// As [`v1::UsageCoverage::warning`].
     pub fn warning(&self) -> Option<String> {
-        let earlier =
-            || (self.began_at_ms > 0).then(|| format!("the record begins at {}", instant(self.began_at_ms)));
-        self.coverage.as_ref().map_or_else(earlier, v1::UsageCoverage::warning)
+        self.coverage.as_ref()?.warning()
     }
 }

@@ -73,6 +73,8 @@ tests:
       - { series: 'holdfast_backup_interval_seconds{job="holdfast", instance="b"}', values: "0x300" }
       - { series: 'holdfast_backup_last_success_timestamp_seconds{job="holdfast", instance="b"}', values: "0x300" }
       - { series: 'holdfast_config_last_reload_successful{job="holdfast", instance="a"}', values: "1x100 0x8 1x200" }
+      - { series: 'holdfast_rules_version{job="holdfast", instance="a"}', values: "16x100 17x200" }
+      - { series: 'holdfast_rules_version_supported{job="holdfast", instance="a"}', values: "17x300" }
       - { series: 'holdfast_failures_total{job="holdfast", instance="a", reason="OVERLOADED"}', values: "4x300" }
       - { series: 'holdfast_failures_total{job="holdfast", instance="a", reason="NOT_LEADER"}', values: "0+1x300" }
       - { series: 'holdfast_log_sync_seconds_bucket{job="holdfast", instance="a", le="0.01"}', values: "0+20x300" }
@@ -262,6 +264,31 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="HoldfastGatewaysMissing"}', value: 1 }
+
+  # The last node is upgraded after 2 h, and the upgrade is finished after 28 h. The other clusters have nothing to finish:
+  # one has a node of 0.9.0, and one has had no command.
+  - interval: 4m
+    input_series:
+      - { series: 'holdfast_rules_version{job="holdfast", instance="a"}', values: "16x420 17x30" }
+      - { series: 'holdfast_rules_version{job="holdfast", instance="b"}', values: "16x420 17x30" }
+      - { series: 'holdfast_rules_version_supported{job="holdfast", instance="a"}', values: "17x450" }
+      - { series: 'holdfast_rules_version_supported{job="holdfast", instance="b"}', values: "16x30 17x420" }
+      - { series: 'holdfast_rules_version{job="mixed-holdfast", instance="c"}', values: "16x450" }
+      - { series: 'holdfast_rules_version{job="mixed-holdfast", instance="d"}', values: "16x450" }
+      - { series: 'holdfast_rules_version_supported{job="mixed-holdfast", instance="c"}', values: "17x450" }
+      - { series: 'holdfast_rules_version{job="new-holdfast", instance="e"}', values: "0x450" }
+      - { series: 'holdfast_rules_version_supported{job="new-holdfast", instance="e"}', values: "17x450" }
+    promql_expr_test:
+      - eval_time: 25h
+        expr: count by (alertname) (ALERTS{alertstate="firing", alertname="HoldfastUpgradeUnfinished"})
+        exp_samples: []
+      - eval_time: 27h
+        expr: count by (alertname) (ALERTS{alertstate="firing", alertname="HoldfastUpgradeUnfinished"})
+        exp_samples:
+          - { labels: '{alertname="HoldfastUpgradeUnfinished"}', value: 1 }
+      - eval_time: 29h
+        expr: count by (alertname) (ALERTS{alertstate="firing", alertname="HoldfastUpgradeUnfinished"})
+        exp_samples: []
 
   # There never was a backup.
   - interval: 1m

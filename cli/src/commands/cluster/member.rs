@@ -53,9 +53,6 @@ pub enum Command {
     Remove {
         /// Its node id
         id: u64,
-        /// Remove it even if the active rules version is too old to remember it. Never start that node again
-        #[arg(long)]
-        force: bool,
         /// Do not wait until another member has all rows of the usage record. Rows that only this member has are lost
         #[arg(long)]
         lose_rows: bool,
@@ -109,13 +106,13 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             let already = if change.changed { "" } else { " already" };
             settings.output.show(&change_document(id, &change), || format!("node {id} votes{already}\n"))
         }
-        Command::Remove { id, force, lose_rows } => {
+        Command::Remove { id, lose_rows } => {
             let what = format!("member remove {id}");
             let remove = || async move {
                 if lose_rows {
-                    client.remove_member_losing_rows(id, force).await
+                    client.remove_member_losing_rows(id).await
                 } else {
-                    client.remove_member(id, force).await
+                    client.remove_member(id).await
                 }
             };
             let change = repeat_until_complete(settings, &what, true, leave_progress, remove).await?;
@@ -128,7 +125,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
                 let call = || client.replace_member(id, new_id, &peer);
                 let mut change = retry_unreachable(settings, &what, retry_for, call).await?;
                 if lose_rows && change.waits_for_rows && has_vote(&change) {
-                    change.changed |= client.remove_member_losing_rows(id, false).await?.changed;
+                    change.changed |= client.remove_member_losing_rows(id).await?.changed;
                 }
                 Ok(change)
             };

@@ -151,7 +151,6 @@ async fn read_policy(
     plan_text: &str,
     request: &Request,
 ) -> Outcome<Arc<Policy>> {
-    // Members of the first release do not tell their rules version.
     let rules_version = client.rules_in_force().await.unwrap_or(0);
     let mut policy = Policy::for_document(Arc::new(plan.clone()), plan_text, rules_version);
     if request.model.is_some() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_client::{Client, Labels, v1};
 use holdfast_gateway::review::twins;
 use holdfast_ledger::plan::{Level, Limit, Plan};
-use holdfast_proto::figures::{main_limit, why_no_traffic};
+use holdfast_proto::figures::main_limit;
 use holdfast_proto::json;
 use serde_json::Value;
 
@@ -163,9 +163,7 @@ async fn traffic(client: &Client, args: &Args) -> Outcome<Traffic> {
         // The first request uses this machine's clock, which may be wrong. Ask again if the ledger's time in the answer
         // gives another first hour.
         if first_hour_ms(answer.at_ms) == from_ms {
-            let status = if answer.hours.is_empty() { client.upgrade_status().await.ok() } else { None };
-            let note = status.and_then(|status| why_no_traffic(&status));
-            return Ok(Traffic::from_response(&answer, from_ms, args.hours).with_note(note));
+            return Ok(Traffic::from_response(&answer, from_ms, args.hours));
         }
         from_ms = first_hour_ms(answer.at_ms);
     }

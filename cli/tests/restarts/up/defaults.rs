@@ -195,3 +195,22 @@ fn a_set_price_also_moves_the_prices_of_options_and_long_prompts() {
     let bare = home.ask(&["limit", "set", "team-month", "400", "--tenant", "web"]);
     assert!(bare.code == 2 && bare.stderr.contains("400 USD"), "{}", bare.stderr);
 }
+
+#[test]
+fn an_upgrade_finishes_by_itself_after_a_backup_of_the_old_state() {
+    let home = Home::new();
+    home.unpack("0.6.0");
+    for _ in 0..2 {
+        let _up = home.start(home.up("sk"));
+        let status = home.ask(&["upgrade", "status"]).document();
+        assert_eq!(status["rules_version"], status["newest"]);
+    }
+    let files =
+        std::fs::read_dir(home.path("")).unwrap().map(|entry| entry.unwrap().path().display().to_string());
+    let [saved] = &Vec::from_iter(files.filter(|file| file.contains("before-upgrade")))[..] else {
+        panic!("exactly one backup is expected")
+    };
+    let contents = home.ask(&["snapshot", "status", saved]).document();
+    assert_eq!(contents["rules_version"], 13, "{contents}");
+    assert!(contents["usage_rows"].as_u64() > Some(0), "{contents}");
+}

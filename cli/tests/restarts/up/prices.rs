@@ -185,7 +185,6 @@ fn an_edit_also_applies_in_an_installation_that_release_0_6_0_has_made() {
     let home = Home::new();
     home.unpack("0.6.0");
     let _up = home.start(home.up("sk"));
-    home.ask(&["upgrade", "finish"]).document();
     assert_edits_apply_to_all_spellings(&home);
 }
 
@@ -216,7 +215,7 @@ fn the_first_plan_has_no_entry_that_repeats_its_plain_name() {
 }
 
 #[test]
-fn an_update_removes_twins_only_when_no_gateway_needs_them() {
+fn an_update_removes_twins() {
     let home = Home::new();
     let secret = home.unpack("0.6.0")["secret"].as_str().unwrap().to_owned();
     let _up = home.start(home.up("sk"));
@@ -229,29 +228,8 @@ fn an_update_removes_twins_only_when_no_gateway_needs_them() {
         home.await_cost(&secret, "gpt-5.4-2026-03-05", cost_of(7_000_000, 9_000_000));
         json!([result["changed"], result["removed"], result["applied"]])
     };
-    assert_eq!(update(), json!([2, [], true]));
-    home.ask(&["upgrade", "finish"]).document();
-    assert_eq!(update(), json!([0, ["gpt-5.4-2026-03-05"], true]));
+    assert_eq!(update(), json!([1, ["gpt-5.4-2026-03-05"], true]));
     assert_eq!(update(), json!([0, [], false]));
-}
-
-#[test]
-fn an_update_brings_output_max_only_after_the_upgrade() {
-    let home = Home::new();
-    home.unpack("0.6.0");
-    let _up = home.start(home.up("sk"));
-    let price = json!({"litellm_provider": "openai", "mode": "chat", "input_cost_per_token": 7e-6, "output_cost_per_token": 9e-6, "max_output_tokens": 4096});
-    let list = home.folder.path().join("list.json");
-    std::fs::write(&list, json!({"own": price}).to_string()).unwrap();
-    let update = || {
-        let result =
-            home.ask(&["prices", "update", "--replace=*", "--from", list.to_str().unwrap()]).document();
-        json!([result["changed"], result.to_string().contains("output_max 4096")])
-    };
-    assert_eq!(update(), json!([1, false]));
-    home.ask(&["upgrade", "finish"]).document();
-    assert_eq!(update(), json!([1, true]));
-    assert_eq!(update(), json!([0, false]));
 }
 
 #[test]

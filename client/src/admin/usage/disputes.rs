@@ -12,7 +12,7 @@ impl Client {
     pub async fn disputes_page(&self, after: &str) -> Result<v1::ListDisputesResponse, CallError> {
         let request =
             v1::ListDisputesRequest { page: self.make_page_request(after), stale: self.options.stale };
-        self.later_unary(Kind::Read, request, methods::OPERATIONS_LIST_DISPUTES).await
+        self.unary(Kind::Read, request, methods::OPERATIONS_LIST_DISPUTES).await
     }
 
     /// Confirms or voids disputed usage. The client does not repeat a call that may have been done.
@@ -20,6 +20,6 @@ impl Client {
         &self,
         resolve: &ResolveDispute,
     ) -> Result<v1::ResolveDisputeResponse, CallError> {
-        self.later_unary(Kind::Once, resolve.into(), methods::OPERATIONS_RESOLVE_DISPUTE).await
+        self.unary(Kind::Once, resolve.into(), methods::OPERATIONS_RESOLVE_DISPUTE).await
     }
 }

@@ -10,7 +10,6 @@ use holdfast_proto::v1::{self, methods};
 use crate::client::Client;
 use crate::core::Kind;
 use crate::error::CallError;
-use crate::transport::unary::unsupported_call_failure;
 
 impl Client {
     /// The subjects of a limit that use the most in the running epoch, and the sum over all subjects. `tenant`: only subjects of
@@ -32,7 +31,7 @@ impl Client {
             stale: self.options.stale,
             labels: self.subject_labels(),
         };
-        self.later_unary(Kind::Read, request, methods::USAGE_LIST_TOP).await
+        self.unary(Kind::Read, request, methods::USAGE_LIST_TOP).await
     }
 
     /// The limits of the global level, which all tenants share, with what is used and left.
@@ -43,19 +42,16 @@ impl Client {
             stale: self.options.stale,
             ..Default::default()
         };
-        self.read_whole_quota(request).await.map_err(explain_global_error)
+        self.read_whole_quota(request).await
     }
 
     /// Adds what a gateway has counted since its last report. Repeating the call counts nothing twice.
-    ///
-    /// # Errors
-    /// *Invalid* with UNSUPPORTED until rules version 5 is active.
     pub async fn report_traffic(&self, report: v1::ReportTrafficRequest) -> Result<(), CallError> {
-        self.later_unary(Kind::Repeatable, report, methods::USAGE_REPORT_TRAFFIC).await.map(drop)
+        self.unary(Kind::Repeatable, report, methods::USAGE_REPORT_TRAFFIC).await.map(drop)
     }
 
     /// What all gateways have counted in the hours that end after `from_ms`, the newest first. `tenant`: only traffic of this
-    /// tenant.  Since rules version 10 they come from the usage record; before, the ledger keeps 48 hours.
+    /// tenant.
     pub async fn traffic(
         &self,
         from_ms: u64,
@@ -66,7 +62,7 @@ impl Client {
             let request = v1::ListTrafficRequest { from_ms, tenant, stale: self.options.stale };
             self.call_member_with_rows(move |client| {
                 let request = v1::ListTrafficRequest { stale: client.options.stale, ..request.clone() };
-                async move { client.later_unary(Kind::Read, request, methods::USAGE_LIST_TRAFFIC).await }
+                async move { client.unary(Kind::Read, request, methods::USAGE_LIST_TRAFFIC).await }
             })
         };
         let mut answer = ask(from_ms).await?;
@@ -84,28 +80,5 @@ impl Client {
             answer = later;
         }
         Ok(answer)
-    }
-}
-
-/// A member of an earlier release does not read `global`, and refuses the request because it names no tenant.
-fn explain_global_error(error: CallError) -> CallError {
-    let lacks_tenant = error
-        .failure()
-        .is_some_and(|failure| failure.facts.violations.iter().any(|wrong| wrong.field == "tenant"));
-    if lacks_tenant { CallError::Invalid(unsupported_call_failure()) } else { error }
-}
-
-#[cfg(test)]
-mod tests {
-    use holdfast_proto::{ErrorReason, FieldError};
-
-    use super::*;
-
-    #[test]
-    fn an_earlier_release_has_no_global_quotas() {
-        let missing = CallError::Invalid(FieldError::new("tenant", "must not be empty").into());
-        assert_eq!(explain_global_error(missing).reason(), Some(ErrorReason::Unsupported));
-        let other = CallError::Invalid(FieldError::new("grpc-timeout", "is wrong").into());
-        assert_eq!(explain_global_error(other.clone()), other);
     }
 }

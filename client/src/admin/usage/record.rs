@@ -98,7 +98,7 @@ impl Client {
     /// Which rows the asked member has. Choose it with [`Client::at`].
     pub async fn record_status(&self) -> Result<v1::RecordStatus, CallError> {
         let request = v1::RecordStatusRequest { stale: self.options.stale };
-        self.later_unary(Kind::Read, request, methods::USAGE_RECORD_STATUS).await
+        self.unary(Kind::Read, request, methods::USAGE_RECORD_STATUS).await
     }
 
     /// One page of rows.
@@ -107,12 +107,12 @@ impl Client {
     /// - *Rejected* with EVENTS_GONE if retention has removed rows that were asked for. The fact `first_kept` has the first number
     ///   that is left.
     /// - *Rejected* with CONFLICT if the cursor is of another cluster.
-    /// - *Invalid* with UNSUPPORTED before rules version 10, and if no member has the rows.
+    /// - *Invalid* with UNSUPPORTED if no member has the rows.
     pub async fn usage_page(&self, request: v1::ListUsageRequest) -> Result<v1::UsagePage, CallError> {
         self.call_member_with_rows(|client| {
             let request =
                 v1::ListUsageRequest { stale: request.stale || client.options.stale, ..request.clone() };
-            async move { client.later_unary(Kind::Read, request, methods::USAGE_RECORD_LIST).await }
+            async move { client.unary(Kind::Read, request, methods::USAGE_RECORD_LIST).await }
         })
         .await
     }
@@ -154,7 +154,7 @@ impl Client {
         self.call_member_with_rows(|client| {
             let request =
                 v1::ActivityRequest { stale: request.stale || client.options.stale, ..request.clone() };
-            async move { client.later_unary(Kind::Read, request, methods::USAGE_RECORD_ACTIVITY).await }
+            async move { client.unary(Kind::Read, request, methods::USAGE_RECORD_ACTIVITY).await }
         })
         .await
     }
@@ -188,12 +188,12 @@ impl Client {
 
     /// Lets lists and reports go on without rows that no member has. [`Client::verify_usage`] finds them. Returns all accepted gaps.
     pub async fn accept_gaps(&self, request: v1::AcceptGapsRequest) -> Result<v1::AcceptedGaps, CallError> {
-        self.later_unary(Kind::Repeatable, request, methods::USAGE_RECORD_ACCEPT_GAPS).await
+        self.unary(Kind::Repeatable, request, methods::USAGE_RECORD_ACCEPT_GAPS).await
     }
 
     /// Adds rows for requests that a gateway ran without the ledger. Repeating the call adds nothing twice.
     pub async fn add_runs(&self, runs: v1::AddRunsRequest) -> Result<v1::AddRunsResponse, CallError> {
-        self.later_unary(Kind::Repeatable, runs, methods::USAGE_RECORD_ADD_RUNS).await
+        self.unary(Kind::Repeatable, runs, methods::USAGE_RECORD_ADD_RUNS).await
     }
 
     /// A handle for each member.

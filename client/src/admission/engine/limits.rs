@@ -154,25 +154,6 @@ pub(crate) const RUNS_WAITING_MAX: u64 = 200_000;
 /// Requests that ran without the ledger are sent in pages. A page is full when it has at least this number of bytes.
 pub(crate) const RUNS_PAGE_BYTES: usize = 64 << 10;
 
-/// Before rules version 10: the same report has the same adjustment ids at all gateways for this long, so that a retry by Envoy charges nothing twice. Must
-/// be less than the shortest time for which the ledger remembers ids.
-pub const ENVOY_REPORT_WINDOW_MS: u64 = 5_000;
-
-/// Pause between two rounds of charges. Reports about the same limit and subject within it are charged together.
-pub const ENVOY_CHARGE_PAUSE: Duration = Duration::from_secs(1);
-
-/// Charges in one round. The ledger remembers 65 536 adjustments for 15 minutes: 72 a second, for all gateways and operators.
-pub const ENVOY_CHARGES_AT_ONCE: usize = 16;
-
-/// How long one attempt to charge a limit may take. A repetition is booked once.
-pub const ENVOY_CHARGE_DEADLINE: Duration = Duration::from_secs(1);
-
-/// Limits and subjects that may wait to be charged. At less than a kilobyte each this is 100 MB.
-pub const ENVOY_CHARGES_MAX: usize = 100_000;
-
-/// Charged reports that the gateway remembers, to recognise repeated ones.
-pub const ENVOY_REPORTS_KNOWN_MAX: usize = 100_000;
-
 /// Pause between two log lines of the port for Envoy about the same problem.
 pub const ENVOY_NOTICE_PAUSE: Duration = Duration::from_secs(10);
 
@@ -191,10 +172,6 @@ pub const TRAFFIC_ROWS_MAX: u64 = 4_000;
 
 /// How long the gateway waits for the ledger to take the last traffic report when it stops.
 pub const TRAFFIC_LAST_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Pause between two traffic reports while the active rules version does not support reports. So the gateway begins to report
-/// at most this long after `holdfast upgrade finish`.
-pub const TRAFFIC_UNSUPPORTED_PAUSE: Duration = Duration::from_mins(5);
 
 /// The pause before a probe of the ledger. It is shorter during an outage if `ledger.breaker_ms` is.
 pub(crate) const PROBE_PAUSE: Duration = Duration::from_secs(1);

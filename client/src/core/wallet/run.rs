@@ -133,6 +133,10 @@ pub(crate) fn take_unheld(held: &Amounts, stated: &mut Amounts) -> Option<Amount
         used.set(unit, stated.get(unit).filter(|amount| *amount > 0));
         stated.set(unit, None);
     }
+    // Without held tokens, the money cannot follow them in proportion. So the hold counts.
+    if used.get(Unit::Tokens).is_some() {
+        stated.set(Unit::Micros, stated.get(Unit::Micros).or(held.get(Unit::Micros)));
+    }
     (!used.is_empty()).then(|| used.with(Unit::Requests, 0))
 }
 

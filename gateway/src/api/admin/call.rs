@@ -13,12 +13,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use holdfast_ceiling::Permit;
 use holdfast_client::admission::engine::policy::Policy;
-use holdfast_client::{Client, ErrorReason, Labels, v1};
+use holdfast_client::{Client, Labels, v1};
 use holdfast_proto::access::Role;
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::ids::{ActorName, AdjustmentId, TenantId, UserId};
 use holdfast_proto::ledger::plan::{ParsedPlan, Plan};
-use holdfast_proto::ledger::rules::USAGE_RECORD;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
@@ -89,7 +88,6 @@ impl Call {
             ),
             None => None,
         };
-        check_rules(&api).await?;
         Ok(Call {
             api,
             visitor,
@@ -282,30 +280,6 @@ impl Visitor {
 }
 
 pub(super) const NO_CURSOR: &str = "after is no cursor; it must be `next` of the page before";
-
-/// Fails unless the cluster has activated rules version 10 (`USAGE_RECORD`), which also brought the usage record. Nodes
-/// of earlier releases would not restrict a caller to the data that it may access.
-async fn check_rules(api: &JsonApi) -> Result<(), Problem> {
-    if api.admission.policy().is_some_and(|policy| policy.has_record()) {
-        return Ok(());
-    }
-    let status = api.client.with_deadline(ADMIN_DEADLINE).with_fast_failure().upgrade_status().await;
-    let version = match status {
-        // A new cluster begins with the newest version that all members support.
-        Ok(status) if status.rules_version == 0 => {
-            status.members.iter().map(|member| member.supports).min().unwrap_or(0)
-        }
-        Ok(status) => status.rules_version,
-        Err(error) if error.reason() == Some(ErrorReason::Unsupported) => 0,
-        Err(error) => return Err(convert_call_error(error).into()),
-    };
-    if version < USAGE_RECORD {
-        return Err(unsupported(
-            "the admin API works after the cluster's upgrade is finished: `holdfast upgrade finish`",
-        ));
-    }
-    Ok(())
-}
 
 pub(super) fn unsupported(detail: &str) -> Problem {
     Problem::new(StatusCode::NOT_IMPLEMENTED, "unsupported", detail)

@@ -14,7 +14,7 @@ use crate::limits::ADMIN_MEMBER_DEADLINE;
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.
 documents! {
-    pub(super) struct Cluster::of(status: v1::StatusResponse, rules_version: Option<u32>, members: Vec<Member>, notes: Vec<String>)
+    pub(super) struct Cluster::of(status: v1::StatusResponse, upgrade: Option<&v1::UpgradeStatusResponse>, members: Vec<Member>, notes: Vec<String>)
         let leader = status.members.iter().find(|member| member.leading_ms.is_some());
         let election = leader.and_then(|leader| leader.elections.last().filter(|last| last.term == leader.term));
     {
@@ -25,7 +25,12 @@ documents! {
         cluster_id: String = status.cluster_id,
         leader: Option<Bare> = status.leader.map(|leader| Bare(leader.node_id)),
         now: Instant = Instant(status.ledger_ms),
-        rules_version: Option<u64> = rules_version.map(Into::into),
+        rules_version: Option<u64> = upgrade.map(|upgrade| upgrade.rules_version.into()),
+        /// The newest version that all members and gateways support
+        rules_version_newest: Option<u64> = upgrade.and_then(|upgrade| {
+            let of_gateways = upgrade.gateways.iter().map(|gateway| gateway.supports);
+            upgrade.members.iter().map(|member| member.supports).chain(of_gateways).min().map(Into::into)
+        }),
         members: Vec<Member> = members,
         notes: Vec<String> = notes,
     }
@@ -72,7 +77,6 @@ pub(super) async fn get(call: &Call) -> Answer<Cluster> {
     let status = call.client.status(false).await?;
     let members = join_all(status.members.iter().map(|one| member(call, one, status.ledger_ms))).await;
     let upgrade = call.client.with_deadline(ADMIN_MEMBER_DEADLINE).upgrade_status().await.ok();
-    let rules_version = upgrade.as_ref().map(|status| status.rules_version);
     let mut notes: Vec<String> = status.members.iter().flat_map(notes).collect();
     notes.extend(
         status
@@ -82,7 +86,7 @@ pub(super) async fn get(call: &Call) -> Answer<Cluster> {
     );
     notes.extend(status.members.iter().filter_map(|status| exposed_member(status.member.as_ref()?, status)));
     notes.extend(upgrade.iter().flat_map(|status| &status.gateways).filter_map(exposed_gateway));
-    Ok(Cluster::of(status, rules_version, members, notes))
+    Ok(Cluster::of(status, upgrade.as_ref(), members, notes))
 }
 
 async fn member(call: &Call, status: &v1::MemberStatus, now_ms: u64) -> Member {

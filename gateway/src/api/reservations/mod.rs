@@ -30,7 +30,7 @@ use holdfast_client::core::OperationEnd;
 use holdfast_client::{CallError, Client, Command, Decided, Details, Done, State, Unknown, operation_of, v1};
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::ledger::command::{Renew, Settle, Start};
-use holdfast_proto::ledger::ids::{ModelName, OperationId, TenantId, UserId};
+use holdfast_proto::ledger::ids::{OperationId, TenantId, UserId};
 use holdfast_proto::ledger::plan::Route;
 
 use self::bodies::{Begin, Correction, Nothing, Renewal, Settlement};
@@ -161,12 +161,9 @@ async fn settle(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer>
     if let Some(mut shard_reservation) = call.find_on_shard(id).await {
         // A separate task, so that the work continues if the caller hangs up.
         let settled = call.api.tasks.clone().spawn(async move {
-            let used =
-                shard_reservation.settle(&call.api.reports, actual, estimated, details, call.now_ms()).await;
-            if let Some(used) = used.map_err(from_call_error)? {
-                let request = shard_reservation.request();
-                call.api.traffic.count_envoy_usage(request, used);
-            }
+            let settled =
+                shard_reservation.settle(&call.api.reports, actual, estimated, details, call.now_ms());
+            settled.await.map_err(from_call_error)?;
             Ok(shard_reservation.answer())
         });
         return settled.await.unwrap_or_else(|error| Err(problem::unknown_outcome(&error.to_string())));
@@ -179,7 +176,7 @@ async fn settle(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer>
     Err(settle_after_outage(&call, id, OperationEnd { actual, estimated }, details, outage_error).await)
 }
 
-/// Sends a settlement to the ledger, and counts its usage.
+/// Sends a settlement to the ledger.
 async fn settle_in_ledger(
     call: &Call,
     id: holdfast_client::ReservationId,
@@ -198,8 +195,6 @@ async fn settle_in_ledger(
     };
     let decided = settled.map_err(from_call_error)?;
     call.note_end(id);
-    let request = owner.original.as_ref().map(|original| &original.0);
-    call.count(&decided, request.and_then(|request| request.model.as_ref()));
     call.report_unheld(&decided, owner.original, unheld).await?;
     Ok(call.answer(&decided))
 }
@@ -364,16 +359,6 @@ impl Call {
     fn cache_owner(&self, decided: &Decided, original: Option<owners::OriginalRequest>) {
         if let Done::Receipt(receipt) = &decided.done {
             self.api.owners.note(receipt, original);
-        }
-    }
-
-    /// Adds a settlement to the traffic counts for operators. A repeated settlement is not counted again.
-    fn count(&self, decided: &Decided, model: Option<&ModelName>) {
-        let Done::Receipt(receipt) = &decided.done else { return };
-        if let Some(used) = receipt.actual
-            && receipt.ended_revision == Some(decided.revision)
-        {
-            self.api.traffic.count_reported_usage(&receipt.hold.subject.tenant, model, used);
         }
     }
 }

@@ -18,8 +18,7 @@ pub(super) struct Answered {
     pub(super) tombstone: Option<Tombstone>,
     #[serde(flatten)]
     pub(super) receipt: Option<Receipt>,
-    /// A report is booked, but the ledger has no receipt under its id: the id was released before, or a limit had no room before
-    /// rules version 10
+    /// A report is booked, but the ledger has no receipt under its id: the id was released before
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) charged: bool,
     /// Set if an emergency shard has admitted the reservation, since the ledger did not answer

@@ -76,7 +76,6 @@ async fn book(call: &Call, usage: UsageReport) -> Result<Response, ErrorAnswer> 
         Err(error) => {
             if matches!(error, CallError::Unknown(_)) {
                 // The outcome is unknown, and the caller might never repeat the report, so the gateway repeats it.
-                // Before rules version 10, the failed call may also have left a started reservation.
                 call.api.reports.book_later(usage).await;
             }
             return Err(from_call_error(error));
@@ -92,7 +91,7 @@ async fn book(call: &Call, usage: UsageReport) -> Result<Response, ErrorAnswer> 
     let quota = quota.map_err(|error| problem::unknown_outcome(&error.to_string()))?;
     Ok(match booked {
         Booking::Receipt(decided) => call.answer(&holdfast_client::Decided { quota, ..decided }),
-        Booking::Charged { revision, .. } => {
+        Booking::UnderOtherId { revision, .. } => {
             call.answer_with(answer_without_receipt(&usage.report, revision), &quota)
         }
     })

@@ -207,10 +207,6 @@ pub(super) fn read_accepted_format(headers: &HeaderMap) -> Format {
 /// The answer to the operator when the ledger could not be read.
 fn convert_read_error(error: CallError) -> ErrorAnswer {
     match error.reason() {
-        Some(ErrorReason::Unsupported) => {
-            let detail = format!("the cluster does not count this yet, finish its upgrade first: {error}");
-            ErrorAnswer::new(StatusCode::NOT_IMPLEMENTED, "unsupported", detail)
-        }
         Some(ErrorReason::NotFound) => {
             ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", error.to_string())
         }

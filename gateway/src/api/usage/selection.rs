@@ -157,7 +157,7 @@ pub(in crate::api) fn convert_record_error(error: CallError) -> ErrorAnswer {
         }
         // The ledger's message names members, which is not for tenants.
         Some(ErrorReason::Unsupported) => {
-            let detail = "the cluster keeps a usage record only after its upgrade is finished";
+            let detail = "no member that answers can read these rows of the usage record";
             ErrorAnswer::new(StatusCode::NOT_IMPLEMENTED, "unsupported", detail)
         }
         _ => convert_read_error(error),

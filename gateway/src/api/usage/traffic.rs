@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use holdfast_client::v1::TrafficHour;
 use holdfast_proto::documents;
-use holdfast_proto::figures::why_no_traffic;
 use holdfast_proto::json::{Counts, Instant};
 
 use super::{Figures, Usage, UsageQuery, convert_read_error};
@@ -25,8 +24,6 @@ documents! {
         revision: u64,
         from: Instant,
         hours: u64,
-        /// Why there are no lines, if the ledger has no such figures yet
-        note?: Option<String>,
     }
 
     #[derive(Copy, Default)]
@@ -90,11 +87,9 @@ async fn read(api: &JsonApi, query: &UsageQuery) -> Result<(Vec<TrafficHour>, Ho
     let from_ms = hour_start_ms.saturating_sub((query.hours - 1) * HOUR_MS);
     let tenant = query.tenant.as_ref().map(|tenant| tenant.as_str());
     let traffic = api.client.traffic(from_ms, tenant).await.map_err(convert_read_error)?;
-    let status = if traffic.hours.is_empty() { api.client.upgrade_status().await.ok() } else { None };
-    let note = status.and_then(|status| why_no_traffic(&status));
     let at = Instant(traffic.at_ms);
     let from = Instant(from_ms);
-    Ok((traffic.hours, Hours { at, revision: traffic.revision, from, hours: query.hours, note }))
+    Ok((traffic.hours, Hours { at, revision: traffic.revision, from, hours: query.hours }))
 }
 
 /// The models that have cost most.

@@ -184,8 +184,7 @@ impl QuotaRequest {
         let grant = admission.admit(&request, SentLabels::none(), options).await?;
         let held_tokens = grant.reserved().and_then(|held| held.get(Unit::Tokens)).unwrap_or(attempt.tokens);
         // The ledger gives slots back soon after the last renewal, so that a lost gateway does not block the provider.
-        let has_short_deadline = grant.policy.has_rate_tokens()
-            && limits_on(&grant.policy, candidate).iter().any(|limit| limit.counts_slots);
+        let has_short_deadline = limits_on(&grant.policy, candidate).iter().any(|limit| limit.counts_slots);
         let running = match admission.begin(grant, &self.request, SentLabels::none(), "").await {
             Ok((Execution::ByLedger(running), _)) => running,
             Err(StartError::Refused(refusal)) if waiter.is_some_and(AdmissionWaiter::has_waited) => {

@@ -85,16 +85,13 @@ pub(crate) enum RefusalOrWait {
 }
 
 impl RefusalOrWait {
-    /// The unit that is lacking, if the cause may be what an earlier reservation of the same request still holds.
-    /// Lowering that hold may then help.
-    pub(crate) fn find_held_unit(&self) -> Option<Unit> {
+    /// Whether the cause may be what an earlier reservation of the same request still holds. Lowering that hold may then help.
+    pub(crate) fn may_be_own_hold(&self) -> bool {
         match self {
-            RefusalOrWait::Refused(refusal) if refusal.refusal_reason() == Some(Reason::Held) => {
-                refusal.unit()
-            }
-            RefusalOrWait::Refused(_) | RefusalOrWait::Busy(_) => None,
+            RefusalOrWait::Refused(refusal) => refusal.refusal_reason() == Some(Reason::Held),
+            RefusalOrWait::Busy(_) => false,
             RefusalOrWait::Waiting(pause) => {
-                pause.rejection.as_ref().map(|rejection| rejection.unit).filter(|unit| *unit == Unit::Slots)
+                pause.rejection.as_ref().is_some_and(|rejection| rejection.unit == Unit::Slots)
             }
         }
     }
@@ -146,7 +143,7 @@ impl RoutedRequest {
         }
         let rates = RateRequest::new(policy, &request, &parsed, &services.config.requests);
         let may_wait = self.waiter.as_ref().is_some_and(|waiter| waiter.next_wait_option().is_some());
-        let quota = (may_wait && policy.has_next_attempt())
+        let quota = may_wait
             .then(|| QuotaRequest::new(services, policy, &request, &parsed))
             .flatten()
             .filter(|quota| {
@@ -270,9 +267,9 @@ impl RoutedRequest {
                 .and_then(AdmissionWaiter::next_wait_option)
                 .filter(|wait| wait.place.is_some() || has_next_attempt || policy.may_wait(request)),
             next_attempt: next_attempt.map(Box::new),
-            full_rate: !request.minimum.is_empty() && policy.has_full_rate(),
+            full_rate: !request.minimum.is_empty(),
             // The key has a digest of the content, which no new price or limit changes.
-            key_only: key.is_some() && policy.has_keyed_retries(),
+            key_only: key.is_some(),
             rate_tokens: rate_amount.map(|amount| amount.tokens),
             worst_case: worst_case.as_deref().map(|case| {
                 let waited_for = self.waiter.as_ref().and_then(AdmissionWaiter::waited_for);

@@ -201,9 +201,7 @@ impl Admitter {
         not_admitted: RefusalOrWait,
     ) -> Admission {
         // This request's reservation for an earlier model may be in the way.
-        if let Some(unit) = not_admitted.find_held_unit()
-            && payer.make_room(routed, history, unit).await
-        {
+        if not_admitted.may_be_own_hold() && payer.lower_hold(routed.services()).await {
             return Admission::Again;
         }
         let candidates = &mut routed.candidates;

@@ -68,7 +68,7 @@ pub(super) async fn judge(
     {
         history.record_setback(interruption.into(), routed);
     }
-    prepare_next(routed, history, payer, round, caller).await
+    prepare_next(routed, history, round, caller).await
 }
 
 fn collect_facts(
@@ -122,7 +122,6 @@ fn blame_upstream(
 async fn prepare_next(
     routed: &mut RoutedRequest,
     history: &mut History,
-    payer: &Payer,
     round: &Round,
     mut caller: ResponseSender,
 ) -> AfterFailure {
@@ -133,7 +132,6 @@ async fn prepare_next(
         quota: round.quota.as_deref(),
         may_reserve_again: routed.incoming.key.is_none() || !has_cost,
         is_first: false,
-        has_payer: payer.exists(),
     };
     match acquire_permit(routed, history, needs, None, &mut caller).await {
         Ok(permit) => return AfterFailure::NextAttempt(Box::new(permit), caller),

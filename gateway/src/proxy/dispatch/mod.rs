@@ -11,8 +11,8 @@
 //! | `admit`, `start`, `attempt`, `judge`, `settle`, `task` | the steps, and the task that runs them |
 //! | `lists`, `sent_body`, `health` | parts of an attempt |
 //! | `payer`, `permit` | the earlier round that pays; room in a quota, and a slot |
-//! | `round`, `legacy_quota` | the state of a round |
-//! | `history`, `verdict`, `legacy_estimate` | what has happened so far; what follows a failure |
+//! | `round` | the state of a round |
+//! | `history`, `verdict` | what has happened so far; what follows a failure |
 //! | `errors` | the error that the caller gets |
 
 mod admit;
@@ -21,8 +21,6 @@ mod errors;
 mod health;
 mod history;
 mod judge;
-mod legacy_estimate;
-mod legacy_quota;
 mod lists;
 mod payer;
 mod permit;
@@ -95,14 +93,13 @@ async fn run(
         };
         // From here on the request holds something, so it must end in order even if the caller hangs up.
         task.detach(&admitted).await;
-        let (mut round, execution, mut permit) =
-            match start(routed, history, payer, admitted, &mut caller).await {
-                Start::Running(round, execution, permit) => (round, execution, permit),
-                Start::Cancelled(setback) => {
-                    history.record_setback(setback, routed);
-                    continue;
-                }
-            };
+        let (mut round, execution, mut permit) = match start(routed, history, admitted, &mut caller).await {
+            Start::Running(round, execution, permit) => (round, execution, permit),
+            Start::Cancelled(setback) => {
+                history.record_setback(setback, routed);
+                continue;
+            }
+        };
         let running = keep_running(routed.services(), &execution);
         let attempts = async {
             loop {

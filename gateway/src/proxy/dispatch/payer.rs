@@ -9,8 +9,7 @@ use holdfast_client::{Amounts, Unit};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::history::History;
-use super::legacy_estimate::EarlyEstimate;
-use super::round::{Booking, Round};
+use super::round::Round;
 use crate::proxy::admit::RoutedRequest;
 use crate::proxy::relay::outgoing::UpstreamBody;
 use crate::proxy::services::Services;
@@ -22,9 +21,9 @@ pub(super) struct Payer(Option<Box<KeptRound>>);
 
 pub(super) struct KeptRound {
     pub(super) round: Box<Round>,
-    pub(super) booking: Booking,
+    pub(super) execution: Execution,
     /// Renews the usage deadline of an open reservation.
-    renewal: Option<AbortOnDropHandle<!>>,
+    _renewal: Option<AbortOnDropHandle<!>>,
     /// Whether its hold is no more than its charge.
     is_lowered: bool,
 }
@@ -66,66 +65,24 @@ impl Payer {
         } else {
             None
         };
-        self.0 = Some(Box::new(KeptRound {
-            round,
-            booking: Booking::Open(execution),
-            renewal,
-            is_lowered: false,
-        }));
-        if routed.incoming.policy.can_lower_holds() {
-            self.lower_hold(routed.services()).await;
-        }
+        self.0 = Some(Box::new(KeptRound { round, execution, _renewal: renewal, is_lowered: false }));
+        self.lower_hold(routed.services()).await;
     }
 
     /// Ends the payer without a charge.
     pub(super) async fn release(&mut self, routed: &RoutedRequest, history: &History) {
         if let Some(mut kept) = self.take() {
             kept.round.tally.trail.mark(Mark::PassedOn);
-            Box::pin(kept.round.book_as_free(kept.booking, routed, history)).await;
-        }
-    }
-
-    /// Frees what the payer holds beyond its charge, unless that is done. Returns whether some of the unit that is lacking
-    /// may be free now.
-    pub(super) async fn make_room(
-        &mut self,
-        routed: &RoutedRequest,
-        history: &History,
-        lacking: Unit,
-    ) -> bool {
-        if routed.incoming.policy.can_lower_holds() {
-            self.lower_hold(routed.services()).await
-        } else {
-            self.settle_early(routed.services(), history, lacking).await
+            Box::pin(kept.round.book_as_free(kept.execution, routed, history)).await;
         }
     }
 
     /// Leaves the payer only what it may pay, and no slot. Returns whether this call has changed its hold.
-    async fn lower_hold(&mut self, services: &Services) -> bool {
+    pub(super) async fn lower_hold(&mut self, services: &Services) -> bool {
         let Some(kept) = self.0.as_mut().filter(|kept| !kept.is_lowered) else { return false };
-        let Booking::Open(execution) = &mut kept.booking else { return false };
         // Naming each unit also ends a larger hold on budgets.
         let charge = kept.round.tally.held.capped_at(&kept.round.ending.actual).with(Unit::Slots, 0);
-        kept.is_lowered = execution.lower_hold(&services.admission, charge, Amounts::NONE).await;
+        kept.is_lowered = kept.execution.lower_hold(&services.admission, charge, Amounts::NONE).await;
         kept.is_lowered
-    }
-
-    /// Settles an open payer as an [`EarlyEstimate`], if that helps. Returns whether it did.
-    async fn settle_early(&mut self, services: &Services, history: &History, lacking: Unit) -> bool {
-        let Some(kept) = &mut self.0 else { return false };
-        let Booking::Open(Execution::ByLedger(running)) = &kept.booking else { return false };
-        let ending = OperationEnd::guessed(kept.round.ending.actual);
-        let Some(estimate) = EarlyEstimate::new(running, ending.actual, lacking) else { return false };
-        let mut tally = kept.round.tally.clone();
-        tally.trail.mark(Mark::PassedOn);
-        tally.trail.attempts.clone_from(&history.attempts);
-        kept.renewal = None;
-        if let Booking::Open(execution) =
-            std::mem::replace(&mut kept.booking, Booking::Estimate(Box::new(estimate)))
-        {
-            let admission = &services.admission;
-            execution.end(admission, ending, admission.make_details(tally.details(&ending))).await;
-        }
-        true
     }
 }

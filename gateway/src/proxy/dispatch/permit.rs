@@ -13,12 +13,11 @@ use holdfast_client::admission::engine::AdmissionWaiter;
 use holdfast_client::{Slot, Turn};
 
 use super::history::{History, Setback};
-use super::legacy_quota::{LegacyWait, wait_after_admission};
 use crate::limits::WAITS_AGAIN_MAX;
 use crate::proxy::admit::RoutedRequest;
 use crate::proxy::admit::quota::{QuotaHold, QuotaRequest, explain_quota_refusal};
 use crate::proxy::relay::reply::ResponseSender;
-use crate::proxy::wait::{Interruption, SlotWait, wait_for_slot};
+use crate::proxy::wait::{SlotWait, wait_for_slot};
 use crate::upstream::FreeSlot;
 use crate::upstream::candidates::{Candidate, Group};
 
@@ -32,7 +31,6 @@ pub(super) struct AttemptNeeds<'a> {
     pub(super) may_reserve_again: bool,
     /// Before the first attempt, the reservation has not started. So a wait is no part of its duration.
     pub(super) is_first: bool,
-    pub(super) has_payer: bool,
 }
 
 /// The right to make one attempt.
@@ -52,7 +50,6 @@ enum QuotaAnswer {
     Full,
     /// The request gives up its reservation, and waits for these candidates.
     WaitAgain,
-    Interrupted(Interruption),
 }
 
 /// Gets both permits for the next candidate that has room. `free` is a slot that was taken before the admission.
@@ -68,16 +65,11 @@ pub(super) async fn acquire_permit(
         let next = routed.candidates.take_next(group).ok_or(Setback::GroupExhausted)?;
         let (candidate, quota) = match needs.quota.filter(|quota| quota.counts_at(&next)) {
             None => (next, None),
-            Some(quota) => {
-                // Under earlier rules, the request may now wait for the quota.
-                free.take_if(|_| !routed.incoming.policy.has_next_attempt());
-                match Box::pin(find_room(routed, history, next, quota, needs, caller)).await {
-                    QuotaAnswer::Room(candidate, hold) => (candidate, hold),
-                    QuotaAnswer::Full => continue,
-                    QuotaAnswer::WaitAgain => return Err(Setback::GroupExhausted),
-                    QuotaAnswer::Interrupted(interruption) => return Err(interruption.into()),
-                }
-            }
+            Some(quota) => match Box::pin(find_room(routed, history, next, quota, needs)).await {
+                QuotaAnswer::Room(candidate, hold) => (candidate, hold),
+                QuotaAnswer::Full => continue,
+                QuotaAnswer::WaitAgain => return Err(Setback::GroupExhausted),
+            },
         };
         if let Some(waiter) = &mut routed.waiter {
             waiter.leave_line();
@@ -115,7 +107,6 @@ async fn find_room(
     first: Candidate,
     quota: &QuotaRequest,
     needs: AttemptNeeds<'_>,
-    caller: &mut ResponseSender,
 ) -> QuotaAnswer {
     let began = Instant::now();
     let group = first.group.clone();
@@ -144,13 +135,6 @@ async fn find_room(
 
         let may_wait = routed.waiter.as_ref().is_some_and(AdmissionWaiter::has_time)
             && full.iter().any(|candidate| quota.may_wait_at(candidate));
-        if may_wait && !routed.incoming.policy.has_next_attempt() {
-            return match wait_after_admission(routed, history, full, quota, needs.has_payer, caller).await {
-                Ok(LegacyWait::Room(candidate, hold)) => QuotaAnswer::Room(candidate, hold),
-                Ok(LegacyWait::Full) => QuotaAnswer::Full,
-                Err(interruption) => QuotaAnswer::Interrupted(interruption),
-            };
-        }
         if may_wait && needs.may_reserve_again && history.waits_again < WAITS_AGAIN_MAX {
             history.waits_again += 1;
             break QuotaAnswer::WaitAgain;

@@ -11,7 +11,6 @@ use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::Price;
 
 use super::history::History;
-use super::legacy_estimate::EarlyEstimate;
 use super::verdict::replaces_unanswered;
 use crate::proxy::admit::RoutedRequest;
 use crate::proxy::admit::likely::TokenHold;
@@ -80,12 +79,6 @@ pub(super) enum RoundEnd {
     NextGroup(ResponseSender),
 }
 
-/// What the ledger knows of a round.
-pub(super) enum Booking {
-    Open(Execution),
-    Estimate(Box<EarlyEstimate>),
-}
-
 impl Round {
     pub(super) fn record_error(&mut self, last: &ReplyTail) {
         self.error = last.error();
@@ -126,23 +119,15 @@ impl Round {
     }
 
     /// Tells the ledger how the round has ended.
-    pub(super) async fn book(&mut self, booking: Booking, routed: &RoutedRequest, history: &History) {
+    pub(super) async fn book(&mut self, mut execution: Execution, routed: &RoutedRequest, history: &History) {
         let services = routed.services();
         history.complete_trail(&mut self.tally.trail, routed);
         let details = self.tally.end(services, &self.ending, self.error.take());
         std::mem::take(&mut self.key_claim).end(&self.ending);
-        let quota = match booking {
-            Booking::Open(mut execution) => {
-                if let Some(rate_hold) = &self.rate_hold {
-                    execution.set_rate_tokens(rate_hold.compute_used(&self.ending, &self.tally));
-                }
-                execution.end(&services.admission, self.ending, details).await
-            }
-            Booking::Estimate(estimate) => {
-                Box::pin(estimate.correct(services, self.ending, details)).await;
-                None
-            }
-        };
+        if let Some(rate_hold) = &self.rate_hold {
+            execution.set_rate_tokens(rate_hold.compute_used(&self.ending, &self.tally));
+        }
+        let quota = execution.end(&services.admission, self.ending, details).await;
         if let Some(stored) = &mut self.stored {
             stored.unshare(quota.is_some() && !self.ending.estimated);
         }
@@ -150,10 +135,15 @@ impl Round {
     }
 
     /// Ends the round without a charge.
-    pub(super) async fn book_as_free(&mut self, booking: Booking, routed: &RoutedRequest, history: &History) {
+    pub(super) async fn book_as_free(
+        &mut self,
+        execution: Execution,
+        routed: &RoutedRequest,
+        history: &History,
+    ) {
         self.tally.trail.free_attempts += u32::from(self.ending.estimated);
         self.ending = OperationEnd::unused();
-        self.book(booking, routed, history).await;
+        self.book(execution, routed, history).await;
     }
 }
 

@@ -78,9 +78,6 @@ pub(super) async fn lower_hold_to_body(
     largest_size: Option<LargestSize>,
 ) {
     let policy = &routed.incoming.policy;
-    if !policy.can_lower_holds() {
-        return;
-    }
     let find_prices = |candidate: &Candidate| {
         let price = policy.price(candidate.model()).or_else(|| round.tally.price.clone());
         let upstreams = vec![candidate.upstream.config.name.clone()];

@@ -9,7 +9,7 @@ use holdfast_proto::ledger::ids::ModelName;
 
 use super::history::History;
 use super::payer::Payer;
-use super::round::{Booking, Round, RoundEnd};
+use super::round::{Round, RoundEnd};
 use super::verdict::{PayingRound, choose_payer};
 use crate::metrics::Fallback;
 use crate::proxy::admit::RoutedRequest;
@@ -60,7 +60,7 @@ pub(super) async fn give_up(
 ) {
     let last = history.errors.reply_to(caller);
     if let Some(kept) = payer.take() {
-        return Box::pin(charge_failure(routed, history, kept.round, kept.booking, last)).await;
+        return Box::pin(charge_failure(routed, history, kept.round, kept.execution, last)).await;
     }
     // `proxy::forward` counts the errors that come before the first admission.
     if history.was_admitted {
@@ -95,7 +95,7 @@ async fn settle_answer(
         services.replays.record_answer(routed.incoming.fingerprint);
         history.complete_trail(&mut round.tally.trail, routed);
         // It may wait at the provider for hours. If the ledger does not take this, the slot returns with the settlement.
-        if !stored.is_about_batches() && routed.incoming.policy.can_lower_holds() {
+        if !stored.is_about_batches() {
             Box::pin(execution.lower_hold(
                 &services.admission,
                 Amounts::NONE.with(Unit::Slots, 0),
@@ -112,7 +112,7 @@ async fn settle_answer(
         count_request(services, history, &round, &last);
         return last.deliver(&round.reply, &services.replays, &round.turn.tenant).await;
     }
-    charge(routed, history, round, Booking::Open(execution), last).await;
+    charge(routed, history, round, execution, last).await;
 }
 
 /// Ends a request whose last round has no answer.
@@ -128,17 +128,13 @@ async fn settle_failure(
     if choose_payer(payer.cost(), round.ending) == PayingRound::Earlier
         && let Some(kept) = payer.take()
     {
-        // One of the request's rows in the usage record stays without the mark `PassedOn`. Usually that is the payer's
-        // row. But a payer that was settled early has the mark already, so then it is this round's row.
-        if matches!(kept.booking, Booking::Open(_)) {
-            round.tally.trail.mark(Mark::PassedOn);
-        }
-        round.book_as_free(Booking::Open(execution), routed, history).await;
+        round.tally.trail.mark(Mark::PassedOn);
+        round.book_as_free(execution, routed, history).await;
         drop(round);
-        return charge_failure(routed, history, kept.round, kept.booking, last).await;
+        return charge_failure(routed, history, kept.round, kept.execution, last).await;
     }
     payer.release(routed, history).await;
-    charge_failure(routed, history, round, Booking::Open(execution), last).await;
+    charge_failure(routed, history, round, execution, last).await;
 }
 
 /// Leaves a round without an answer, since the request goes on under another reservation.
@@ -154,7 +150,7 @@ async fn pass_on(
         PayingRound::This => payer.replace(round, execution, routed, history).await,
         PayingRound::Earlier | PayingRound::Neither => {
             round.tally.trail.mark(Mark::PassedOn);
-            round.book_as_free(Booking::Open(execution), routed, history).await;
+            round.book_as_free(execution, routed, history).await;
         }
     }
 }
@@ -164,7 +160,7 @@ async fn charge_failure(
     routed: &mut RoutedRequest,
     history: &History,
     round: Box<Round>,
-    booking: Booking,
+    execution: Execution,
     last: ReplyTail,
 ) {
     let last = match last {
@@ -173,7 +169,7 @@ async fn charge_failure(
         }
         last => last,
     };
-    charge(routed, history, round, booking, last).await;
+    charge(routed, history, round, execution, last).await;
 }
 
 /// Ends the reservation that pays for the request.
@@ -181,7 +177,7 @@ async fn charge(
     routed: &mut RoutedRequest,
     history: &History,
     mut round: Box<Round>,
-    booking: Booking,
+    execution: Execution,
     last: ReplyTail,
 ) {
     let replays = &routed.services().replays;
@@ -210,7 +206,7 @@ async fn charge(
     round.reply.cost = round.tally.cost_text(&round.ending);
     round.reply.advice_on_guess.take_if(|_| !round.tally.is_by_guess(&round.ending));
     // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
-    round.book(booking, routed, history).await;
+    round.book(execution, routed, history).await;
     // The caller may send its next request as soon as it has the last part.
     routed.likely_permit = None;
     last.deliver(&round.reply, &routed.services().replays, &round.turn.tenant).await;

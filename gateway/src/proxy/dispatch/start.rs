@@ -13,7 +13,6 @@ use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
 use holdfast_proto::ledger::record::Lane;
 
 use super::history::{History, Setback};
-use super::payer::Payer;
 use super::permit::{AttemptNeeds, AttemptPermit, acquire_permit};
 use super::round::Round;
 use super::sent_body::lower_hold_to_body;
@@ -56,7 +55,6 @@ struct FinalBody {
 pub(super) async fn start(
     routed: &mut RoutedRequest,
     history: &mut History,
-    payer: &Payer,
     mut admitted: Box<AdmittedRequest>,
     caller: &mut ResponseSender,
 ) -> Start {
@@ -70,7 +68,7 @@ pub(super) async fn start(
     let turn = admitted.own.make_turn(&policy);
 
     // Make the body and wait for a slot. If that fails, cancel the hold.
-    let (body, permit) = match prepare(routed, history, payer, &mut admitted, route, &turn, caller).await {
+    let (body, permit) = match prepare(routed, history, &mut admitted, route, &turn, caller).await {
         Ok(prepared) => prepared,
         Err(setback) => {
             drop(admitted.free);
@@ -156,7 +154,6 @@ pub(super) async fn start(
 async fn prepare(
     routed: &mut RoutedRequest,
     history: &mut History,
-    payer: &Payer,
     admitted: &mut AdmittedRequest,
     route: Option<&Route>,
     turn: &Turn,
@@ -165,14 +162,8 @@ async fn prepare(
     let body = make_body(routed, admitted, route)
         .map_err(|error| Setback::from_refusal(&admitted.own.group, error))?;
     let group = &admitted.own.group;
-    let needs = AttemptNeeds {
-        group,
-        turn,
-        quota: body.quota.as_deref(),
-        may_reserve_again: true,
-        is_first: true,
-        has_payer: payer.exists(),
-    };
+    let needs =
+        AttemptNeeds { group, turn, quota: body.quota.as_deref(), may_reserve_again: true, is_first: true };
     tokio::select! {
         biased;
         permit = acquire_permit(routed, history, needs, admitted.free.take(), caller) => Ok((body, permit?)),

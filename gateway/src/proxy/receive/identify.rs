@@ -52,9 +52,6 @@ pub(crate) async fn identify(
         }
         (None, _) => None,
     };
-    // Stored objects get a user as owner only from rules version 12 on. Until then, gateways of earlier releases may
-    // run, which cannot read ids that are tagged with a user.
-    let owner = owner.filter(|_| services.admission.policy().is_none_or(|policy| policy.has_registry()));
     Ok(Sender {
         tenant: tenant.clone(),
         user: user.clone(),

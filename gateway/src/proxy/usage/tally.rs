@@ -337,18 +337,6 @@ impl UsageTally {
         }
     }
 
-    /// The trail without the facts that the active rules version does not have.
-    pub(crate) fn copy_supported_trail(&self) -> Trail {
-        let mut trail = self.trail.clone();
-        if self.prices.policy.as_ref().is_some_and(|policy| !policy.has_waited_ms()) {
-            trail.waited_ms = 0;
-        }
-        if self.prices.policy.as_ref().is_some_and(|policy| !policy.has_waited_for()) {
-            trail.waited_for.clear();
-        }
-        trail
-    }
-
     pub(crate) fn details(&self, end: &OperationEnd) -> v1::UsageDetails {
         let Trail {
             upstream,
@@ -363,7 +351,7 @@ impl UsageTally {
             attempts,
             waited_ms,
             waited_for,
-        } = self.copy_supported_trail();
+        } = self.trail.clone();
         let items = match self.bill_of(end) {
             Some((_, bill)) => v1::UsageDetails {
                 price_generation: if self.price.is_some() { price_generation } else { 0 },
@@ -394,26 +382,22 @@ impl UsageTally {
             // The request did not run.
             return;
         }
-        let (tokens, micros) = match self.bill_of(end) {
-            Some((tokens, bill)) => (*tokens, bill.cost()),
-            None if end.estimated && end.actual.get(Unit::Tokens) != Some(0) => self.count_unknown_usage(end),
-            None => (TokenClasses::default(), 0),
+        let micros = match self.bill_of(end) {
+            Some((_, bill)) => bill.cost(),
+            None if end.estimated && end.actual.get(Unit::Tokens) != Some(0) => self.price_unknown_usage(end),
+            None => 0,
         };
         crate::spans::note(|span| {
             span.record("holdfast.cost", self.price.as_ref().map(|_| micros as f64 / 1e6));
             span.record("holdfast.currency", self.price.as_ref().and(self.prices.currency()));
         });
-        let model = self.model.as_ref().map(|model| model.as_str());
-        let listed =
-            self.prices.policy.as_ref().zip(model).and_then(|(policy, model)| policy.listed_name(model));
-        services.traffic.count_answer(&self.tenant, listed.as_deref().or(model), tokens, micros);
         self.advise_final(services);
     }
 
     /// Tells the operator if the model of the response has replaced the price in the requested name's own entry.
     fn advise_final(&self, services: &Services) {
         let Some((model, price)) = self.model.as_ref().zip(self.price.as_deref()) else { return };
-        let Some(policy) = self.prices.policy.as_ref().filter(|policy| policy.has_final_prices()) else {
+        let Some(policy) = self.prices.policy.as_ref() else {
             return;
         };
         let model = model.as_str();
@@ -429,13 +413,13 @@ impl UsageTally {
     }
 
     /// The tokens and the micros that the ledger books for unknown usage. If it books no money, the cost of these tokens.
-    fn count_unknown_usage(&self, end: &OperationEnd) -> (TokenClasses, u64) {
+    fn price_unknown_usage(&self, end: &OperationEnd) -> u64 {
         let booked = |unit: Unit| end.actual.get(unit).or(self.held.get(unit));
         let total = booked(Unit::Tokens).unwrap_or(self.estimate.total());
         let input = self.estimate.prompt.min(total);
         let tokens = TokenClasses { input, output: total - input, ..TokenClasses::default() };
         let cost = self.price.as_ref().map_or(0, |price| price.cost(tokens, None));
-        (tokens, booked(Unit::Micros).unwrap_or(cost))
+        booked(Unit::Micros).unwrap_or(cost)
     }
 
     fn measure(&self, services: &Services, error: Option<Cow<'static, str>>) {

@@ -1,17 +1,16 @@
 //! Usage that callers report, and absurd amounts.
 
 use futures_util::future::join_all;
-use holdfast_client::ReservationId;
 use holdfast_gateway::llm::Form;
 use holdfast_gateway::{Method, PathRule};
 use serde_json::json;
 
 use crate::admission::shards::cut_off_soon;
 use crate::api::on_shards::{started, warm};
-use crate::api::reservations::{new_id, post, refusal, refused, report, reserve, show, with};
+use crate::api::reservations::{new_id, post, report, reserve, show, with};
 use crate::api::schemas::Schemas;
-use crate::cluster::{Cluster, eventually};
-use crate::world::{RunningGateway, World, plan};
+use crate::cluster::eventually;
+use crate::world::{World, plan};
 
 const SMALL: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }\n";
 
@@ -123,37 +122,4 @@ async fn no_report_waits_behind_those_of_another_tenant() {
     }
     with(200, &report(&gateway, "beta", new_id(&world), 7).await);
     assert_eq!(world.line("beta", None, "tokens").await.used, 1_007);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_report_from_before_the_upgrade_is_not_booked_again() {
-    let mut world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan("", SMALL)).await;
-    let (one, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
-    let [settled, charged, closed] = [(); 3].map(|()| new_id(&world));
-    let repeat = async |gateway: &RunningGateway, reports: [(ReservationId, u64); 2]| {
-        for (id, tokens) in reports {
-            let receipt = with(200, &report(gateway, "acme", id, tokens).await);
-            Schemas::of(gateway).await.check("Receipt", &receipt);
-            assert_eq!(receipt["actual"]["tokens"], tokens);
-            assert_eq!(receipt["charged"] == true, id != settled);
-            assert_eq!(refusal(&report(gateway, "acme", id, tokens + 1).await), refused(409, "CONFLICT"));
-        }
-    };
-    for gateway in [&one, &one, &other] {
-        repeat(gateway, [(settled, 1_400), (charged, 500)]).await;
-    }
-    // The gateway's own client releases an id if a limit refuses it after a lost answer.
-    with(200, &post(&one, "acme", closed, "release", json!({})).await);
-    eventually("the report is charged", async || {
-        (world.line("acme", None, "tokens").await.used == 1_900).then_some(())
-    })
-    .await;
-
-    world.upgrade().await;
-    for gateway in [&world.gateway("c", |_| {}).await, &world.gateway("d", |_| {}).await] {
-        repeat(gateway, [(settled, 1_400), (charged, 500)]).await;
-        repeat(gateway, [(closed, 5), (closed, 5)]).await;
-        assert_eq!(world.used("acme", "tokens").await, 1_905);
-    }
-    world.audit().await;
 }

@@ -50,11 +50,12 @@ impl Book {
         let EntryWork { drops, generations, .. } = self.timer_work_limits();
         self.entry.work.checked = self.drop_due_lineages(now_ms, drops, generations);
         self.finish_touched();
-        if self.header.rules_version >= SHORT_ENTRIES {
-            let is_due = |next_ms: Option<u64>| next_ms.is_some_and(|due_ms| due_ms <= now_ms);
-            self.entry.work.left_reservations = is_due(self.derived.reservation_timers.next_ms());
-            self.entry.work.left_lineages = is_due(self.derived.lineage_timers.next_ms());
+        if self.header.rules_version < SHORT_ENTRIES {
+            return;
         }
+        let is_due = |next_ms: Option<u64>| next_ms.is_some_and(|due_ms| due_ms <= now_ms);
+        self.entry.work.left_reservations = is_due(self.derived.reservation_timers.next_ms());
+        self.entry.work.left_lineages = is_due(self.derived.lineage_timers.next_ms());
     }
 
     /// Runs at the end of an entry. If timers are still due, it does further work in proportion to the rows that the
@@ -63,12 +64,11 @@ impl Book {
     pub(crate) fn do_extra_timer_work(&mut self) {
         let now_ms = self.header.clock_ms;
         let new_rows = std::mem::take(&mut self.entry.new_rows);
-        // Since `PACED_ENTRIES`, the timers and lineages that were handled at the beginning of the entry count toward
-        // this work.
-        let (served, checked) = if self.header.rules_version >= PACED_ENTRIES {
-            (self.timer_work_limits().timers, self.entry.work.checked)
-        } else {
+        // The timers and lineages that were handled at the beginning of the entry count toward this work.
+        let (served, checked) = if self.header.rules_version < PACED_ENTRIES {
             (0, 0)
+        } else {
+            (self.timer_work_limits().timers, self.entry.work.checked)
         };
         if self.entry.work.left_reservations {
             // Each new reservation may need two timers: one to expire, and one to be forgotten.
@@ -224,15 +224,11 @@ impl Book {
         self.mark_values_used(&row.hold.subject.tenant, &row.hold.labels, row.lane());
         self.reservations.put(row_index, row);
         self.schedule_reservation_timer(row_index, row);
-        // If the node's history index has no room, the end is only counted, and makes no effect.
-        if let Some(left_out) = &mut self.entry.endings_left_out {
-            left_out.increase(1);
-            if !self.is_recording() {
-                return CommandOutcome::Reservation(row_index);
-            }
+        if self.entry.skips_endings && !self.is_recording() {
+            return CommandOutcome::Reservation(row_index);
         }
         let receipt = Arc::new(row.receipt(at_ms));
-        if self.entry.endings_left_out.is_none() {
+        if !self.entry.skips_endings {
             self.entry.effects.push(Effect::Ended(Arc::clone(&receipt)));
         }
         if self.is_recording() {

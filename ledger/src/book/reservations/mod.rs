@@ -211,10 +211,6 @@ impl<'a> AllReservations<'a> {
         self.0.len()
     }
 
-    pub(crate) fn find(self, row_index: u32) -> Option<BookReservation> {
-        self.0.find(row_index).map(Packed::unpack)
-    }
-
     pub(crate) fn iter(self) -> impl Iterator<Item = (u32, BookReservation)> + use<'a> {
         self.0.iter().map(|(row_index, packed)| (row_index, packed.unpack()))
     }

@@ -247,18 +247,6 @@ impl BookReservation {
         }
     }
 
-    /// The receipt as of its end, without a later correction.
-    pub(crate) fn receipt_at_end(&self) -> Receipt {
-        // The state of an ended reservation does not depend on the time.
-        let mut receipt = self.receipt(0);
-        if receipt.correction().is_some() {
-            receipt.state = if receipt.debt.is_empty() { State::Settled } else { State::SettledWithDebt };
-            let extras = receipt.extras.get_or_insert_default();
-            Arc::make_mut(extras).estimate = Some(Estimate::default());
-        }
-        receipt
-    }
-
     /// The lane that it was admitted in.
     pub(crate) fn lane(&self) -> Lane {
         if self.shadow.is_some() { Lane::Shadow } else { Lane::Enforced }

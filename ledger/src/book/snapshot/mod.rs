@@ -3,7 +3,6 @@
 
 mod new_cluster;
 mod restore;
-pub(super) mod retained;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -15,8 +15,8 @@ pub(crate) struct RunningEntry {
     pub(crate) position: u32,
     pub(crate) touched: TouchedAccounts,
     pub(crate) effects: Vec<Effect>,
-    /// While nobody takes the effects of ended reservations: how many there were.
-    pub(crate) endings_left_out: Option<usize>,
+    /// Whether nobody takes the effects of ended reservations.
+    pub(crate) skips_endings: bool,
     /// The rows that the running entry has added to the usage record.
     pub(crate) rows: Rows,
     pub(crate) sink: LineageOutput,

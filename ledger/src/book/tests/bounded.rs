@@ -197,7 +197,7 @@ fn endings_that_are_left_out_change_only_the_effects() {
         rules_version: None,
     };
     let answers = twin.book.apply_entry(&header, &commands);
-    assert_eq!(crowd.book.without_endings(|book| book.apply_entry(&header, &commands)), (answers, 2));
+    assert_eq!(crowd.book.without_endings(|book| book.apply_entry(&header, &commands)), answers);
     assert_eq!(crowd.book.digest(), twin.book.digest());
     assert_eq!([crowd, twin].map(|mut member| member.book.drain_effects().len()), [0, 2]);
 }

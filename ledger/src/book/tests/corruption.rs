@@ -604,33 +604,3 @@ fn new_lineages_pass_a_gap_between_plans() {
     }
     assert_eq!(restored.digest(), book.digest());
 }
-
-/// Plans that were dropped may have had a shorter window than those that are kept.
-#[test]
-fn what_is_retained_is_complete_although_plans_are_missing() {
-    let mut book = Book::new();
-    publish_at(&mut book, NOW_MS, &daily(100, 900));
-    entry(&mut book, NOW_MS, reserve(1, 1));
-    publish_at(&mut book, NOW_MS, &daily(101, 10));
-    entry(&mut book, NOW_MS, reserve(2, 1));
-    entry(&mut book, NOW_MS, release(2));
-    let ended = book.revision();
-    assert_eq!(book.snapshot().retained(9).complete_from_revision, 1);
-    // From here on the id of the ended reservation is too old to count as new, so that it may be forgotten.
-    let later_ms = NOW_MS + 12_000;
-    entry(&mut book, later_ms, Command::Tick);
-    // The first plan stays, because a reservation under it is open. The second is dropped.
-    for round in 0..2 * PLANS_KEPT_MAX as u64 {
-        publish_at(&mut book, later_ms, &daily(200 + round, 900));
-    }
-    assert_eq!(book.plans().next().unwrap().generation, 1);
-    let frozen = book.snapshot();
-    let retained = frozen.retained(usize::MAX);
-    assert!(retained.complete_from_revision <= ended);
-    assert!(retained.filter(|effect| matches!(effect, Effect::Ended(_))).count() == 1);
-    entry(&mut book, NOW_MS + 20_000, Command::Tick);
-    let frozen = book.snapshot();
-    let retained = frozen.retained(usize::MAX);
-    assert!(retained.complete_from_revision > ended, "{retained:?}");
-    assert!(retained.filter(|effect| matches!(effect, Effect::Ended(_))).count() == 0);
-}

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use holdfast_ledger::credential::{CredentialRow, Holder, KeyOptions, SecretHash};
 use holdfast_ledger::ids::{ActorName, TenantId};
-use holdfast_ledger::rules::LABELS;
 use holdfast_ledger::{Book, Labels};
 use holdfast_oidc::Person;
 use holdfast_proto::access::{Rights, Role, Rule};
@@ -168,10 +167,12 @@ impl Caller {
 
     /// The labels of a tenant's key, as they are now. None if a certificate proved the role.
     pub(super) fn own_labels(&self, book: &Book) -> Labels {
-        // Keys have labels only from the rules version `LABELS` on.
-        let has_labels = self.tenant().is_some() && book.rules_version() >= LABELS;
         // An open stream may live a moment longer than its secret, so the key is looked up by its name.
-        let id = if has_labels && self.secret.is_some() { self.name.as_str().parse().ok() } else { None };
+        let id = if self.tenant().is_some() && self.secret.is_some() {
+            self.name.as_str().parse().ok()
+        } else {
+            None
+        };
         let labels = |id| {
             book.credential(&id)
                 .map_or(Labels::NONE, |row| labels_of_key(book, row, self.spelling))

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use crate::api::{Context, access, deadline, failures};
 use crate::backup::{BackupSender, make_head};
@@ -127,9 +127,6 @@ impl BackupsService {
             let answer = BackupsClient::new(channel).read_point(request).await;
             let answer = answer.map_err(|status| match Failure::from_status(&status) {
                 Some(failure) => failure,
-                None if status.code() == Code::Unimplemented => {
-                    unconfirmed(ErrorReason::Unsupported, "it runs an earlier release. Upgrade it first")
-                }
                 None => unconfirmed(ErrorReason::NoQuorum, status.message()),
             })?;
             Ok::<u64, Failure>(answer.into_inner().revision)

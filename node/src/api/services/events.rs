@@ -66,6 +66,7 @@ pub(super) fn watch_events(
     if let Some(tenant) = &tenant {
         cx.read_with_permissions(|permissions, _| permissions.check_lead(Some(tenant)))?;
     }
+    super::gateways::check_gateway_release(call)?;
     let caller_tenant = access::tenant();
     let permit = cx.shares.event_streams.take(caller_tenant.as_ref(), 1);
     let permit =

@@ -1,17 +1,16 @@
 //! The gateways that follow this member's events, and the rules version that each supports.
 //!
 //! A gateway reads plans, so a plan may use only what every gateway supports. A gateway sends its name and rules version
-//! with the call that follows events. Gateways of the first release send neither: the node recognizes them by the fields
-//! of that call.
+//! with the call that follows events.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_ledger::rules::RULES_VERSION_FIRST;
+use holdfast_ledger::rules::RULES_FLOOR;
 use holdfast_proto::upgrades::{GATEWAY_METADATA, GATEWAY_PORT_METADATA, GatewayPort, RULES_METADATA};
-use holdfast_proto::v1;
+use holdfast_proto::{ErrorReason, Failure, v1};
 use parking_lot::{Mutex, MutexGuard};
 use tonic::Request;
 
@@ -97,6 +96,20 @@ impl Drop for GatewayStreamGuard {
     }
 }
 
+/// Refuses a gateway or a `Limiter` from before the floor.
+pub(crate) fn check_gateway_release(request: &Request<v1::WatchEventsRequest>) -> Result<(), Failure> {
+    match identify_gateway(request) {
+        Some(GatewayKey { name, supports, .. }) if supports < RULES_FLOOR => Err(Failure::new(
+            ErrorReason::Unsupported,
+            format!(
+                "the gateway or Limiter {name:?} supports only rules version {supports}, and this cluster needs {RULES_FLOOR}. \
+                 Upgrade it to release 0.9.0 or later"
+            ),
+        )),
+        _ => Ok(()),
+    }
+}
+
 fn read_gateway_port(request: &Request<v1::WatchEventsRequest>) -> Option<(GatewayPort, IpAddr)> {
     let port = GatewayPort::read(request.metadata().get(GATEWAY_PORT_METADATA)?.to_str().ok()?)?;
     Some((port, request.extensions().get::<Connection>()?.address()))
@@ -104,22 +117,8 @@ fn read_gateway_port(request: &Request<v1::WatchEventsRequest>) -> Option<(Gatew
 
 fn identify_gateway(request: &Request<v1::WatchEventsRequest>) -> Option<GatewayKey> {
     let header = |key| request.metadata().get(key).and_then(|value| value.to_str().ok());
-    let (name, supports) = match (header(GATEWAY_METADATA), header(RULES_METADATA)) {
-        (Some(name), supports) => (name.to_owned(), supports?.parse().ok()?),
-        // A program of a later release, but not a gateway.
-        (None, Some(_)) => return None,
-        (None, None) => {
-            // A gateway of the first release follows the events of all tenants. It asks for new events only, or
-            // continues after its last event when it changes to another member.
-            let v1::WatchEventsRequest { new_only, from, follow, tenant } = request.get_ref();
-            if !follow || tenant.is_some() || (!new_only && *from == 0) {
-                return None;
-            }
-            (String::new(), RULES_VERSION_FIRST)
-        }
-    };
-    // Without the port, because a gateway that connects again has another one. The address distinguishes gateways
-    // without a name.
+    let (name, supports) = (header(GATEWAY_METADATA)?.to_owned(), header(RULES_METADATA)?.parse().ok()?);
+    // Without the port, because a gateway that connects again has another one.
     let caller = request.extensions().get::<Connection>();
     let address = caller.map(|caller| caller.address().to_string()).unwrap_or_default();
     Some(GatewayKey { name, address, supports })
@@ -154,15 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn one_that_says_nothing_is_of_the_first_release_and_others_are_no_gateways() {
+    fn only_a_gateway_from_before_the_floor_is_refused() {
         let all = Arc::new(Gateways::default());
-        let _unnamed = all.register_stream(&watch(true, &[])).unwrap();
-        let mut again = watch(false, &[]);
-        again.get_mut().from = 7;
-        let _from_another_member = all.register_stream(&again).unwrap();
-        assert_eq!(all.list().len(), 1);
-        assert_eq!((all.list()[0].name.as_str(), all.list()[0].supports), ("", 1));
-        assert!(all.register_stream(&watch(false, &[])).is_none(), "it reads events from the first one on");
-        assert!(all.register_stream(&watch(true, &[(RULES_METADATA, "2")])).is_none(), "`holdfast events`");
+        for other in [watch(true, &[]), watch(true, &[(RULES_METADATA, "2")])] {
+            assert!(check_gateway_release(&other).is_ok() && all.register_stream(&other).is_none());
+        }
+        let gateway =
+            |supports: u32| watch(true, &[(GATEWAY_METADATA, "a"), (RULES_METADATA, &supports.to_string())]);
+        assert!(check_gateway_release(&gateway(RULES_FLOOR)).is_ok());
+        assert!(check_gateway_release(&gateway(RULES_FLOOR - 1)).unwrap_err().message.contains("Upgrade it"));
     }
 }

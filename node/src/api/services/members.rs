@@ -198,11 +198,9 @@ impl MembersService {
         request: Request<v1::RemoveMemberRequest>,
     ) -> Result<v1::MemberChange, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-        let v1::RemoveMemberRequest { id, force, lose_rows } = request.into_inner();
-        let change = self.answer_change(
-            id,
-            self.cx.node.remove(id, force, lose_rows, deadline::to_raft_instant(at)).await,
-        );
+        let v1::RemoveMemberRequest { id, lose_rows } = request.into_inner();
+        let change =
+            self.answer_change(id, self.cx.node.remove(id, lose_rows, deadline::to_raft_instant(at)).await);
         self.record_change("MEMBER_REMOVED", format!("node {id} leaves the cluster"), change).await
     }
 

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::event::Act;
 use holdfast_ledger::registry::{EntryKey, WriteEntry, Written};
-use holdfast_ledger::rules::{Need, UPSTREAM_ALERTS};
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use prost::Message;
@@ -91,11 +89,6 @@ impl v1::registry_server::Registry for RegistryService {
 impl RegistryService {
     /// The event of a write that begins or ends an outage. The book makes it only if the write succeeds, so only once for all gateways.
     fn announce_outage(&self, write: &WriteEntry) -> Result<Option<Act>, Failure> {
-        let in_force = self.cx.replica().rules_version();
-        if in_force < UPSTREAM_ALERTS {
-            let need = Need { rules_version: UPSTREAM_ALERTS, what: "an outage of an upstream".into() };
-            return Err(Failure::from(&Refusal::NeedsRules { need, in_force }));
-        }
         let name = &write.key.name;
         let (kind, what) = match (write.expected, &write.value) {
             (None, Some(value)) => {

@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_ledger::ids::ActorName;
-use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::v1::upgrades_client::UpgradesClient;
 use holdfast_proto::{ErrorReason, Failure, v1};
 use tokio::time::Instant;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use crate::api::{Context, access, deadline, failures, fields};
 use crate::limits::MEMBER_STATUS_TIMEOUT;
@@ -191,10 +190,6 @@ fn describe_outdated_gateways(status: &v1::UpgradeStatusResponse) -> impl Iterat
     status.gateways.iter().filter(|gateway| gateway.supports < status.newest).map(|gateway| {
         let v1::GatewayRules { name, address, supports, .. } = gateway;
         match name.as_str() {
-            "" => format!(
-                "a program of the first release at {address} follows events and may be a gateway: stop it, start it \
-                 with the newer program, or use --force"
-            ),
             name if !gateway.connected => format!(
                 "the gateway {name} at {address} supports version {supports} and has left less than a minute ago: wait \
                  if it has the newer program now, or use --force"
@@ -220,11 +215,6 @@ async fn fetch_status(
         v1::MemberRules { id, client_address: member.client_address.clone(), ..Default::default() };
     match answer {
         Ok(Ok(reported)) => reported,
-        // The first release does not have this service.
-        Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            let first = v1::MemberRules { reachable: true, supports: RULES_VERSION_FIRST, ..no_answer };
-            v1::UpgradeStatusResponse { members: vec![first], ..Default::default() }
-        }
         Ok(Err(_)) | Err(_) => v1::UpgradeStatusResponse { members: vec![no_answer], ..Default::default() },
     }
 }

@@ -14,7 +14,7 @@ use super::record::HistoryRecord;
 /// Why the history index cannot answer, or why the node dropped it.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum HistoryError {
-    /// The index is being opened or rebuilt, or there is none until the next start.
+    /// The index is closed or removed, or there is none until the next start.
     #[error("the history index is not available: {0}")]
     Unavailable(String),
     /// sled returned an error, panicked, or returned damaged data.

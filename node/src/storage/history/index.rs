@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use sled::{Batch, Db, IVec};
 
+use super::archive::{HistoryBatch, HistoryConfig};
 use super::guard::{HistoryError, catch_panics, panic_if_asked};
 use super::keys::{self, RecordLocation};
 use super::record::HistoryRecord;
-use super::thread::{HistoryBatch, HistoryConfig, RetainedPart};
 use crate::storage::codec::Cursor;
 use crate::storage::limits::{HISTORY_CACHE_BYTES, HISTORY_REMOVALS_PER_BATCH};
 
@@ -112,17 +112,6 @@ impl Paths {
     }
 }
 
-/// The records of a batch with their locations. Their numbers begin with `first_number`.
-fn records_with_locations(
-    batch: &HistoryBatch,
-    first_number: u32,
-) -> impl Iterator<Item = (RecordLocation, &HistoryRecord)> {
-    let numbered = (first_number..).zip(&batch.records);
-    numbered.map(|(number, record)| {
-        (RecordLocation { revision: record.revision, index: batch.index, number }, record)
-    })
-}
-
 fn index_error(what: &str) -> HistoryError {
     HistoryError::Failed(what.to_owned())
 }
@@ -206,57 +195,39 @@ impl Index {
         Ok(())
     }
 
-    /// Adds batches in one write, and removes old records. Ignores a batch that was added before. Returns false if records before one
-    /// of the batches are missing.
-    pub(super) fn add_batches(
+    /// Adds a batch in one write, and removes old records. Ignores a batch that was added before.
+    pub(super) fn add_batch(
         &mut self,
-        batches: &[HistoryBatch],
-        config: &HistoryConfig,
-    ) -> Result<bool, HistoryError> {
-        let mut meta = self.meta;
-        let mut records = Vec::new();
-        let mut is_whole = true;
-        for batch in batches {
-            if meta.applied_index != 0 && batch.index <= meta.applied_index {
-                continue;
-            }
-            let first_revision = batch.first_revision.max(1);
-            let began = meta.complete_from_revision != 0;
-            // Nothing is missing before the batch if it follows the index without a gap, by log index or by revision.
-            // After a gap, the index is complete only from this batch on.
-            let continues = batch.since_index <= meta.applied_index
-                || began && first_revision <= meta.indexed_revision.saturating_add(1);
-            if !began || !continues {
-                meta.complete_from_revision = first_revision;
-                meta.statements_from_revision = first_revision;
-            }
-            advance(&mut meta, batch);
-            records.extend(records_with_locations(batch, 0));
-            is_whole &= continues;
-        }
-        self.write(&records, meta, config)?;
-        Ok(is_whole)
-    }
-
-    /// Adds a part of the records that the book still remembers. Only the last part changes the revision from which the
-    /// index is complete. If it never comes, the added records stay, and the next attempt adds them again.
-    pub(super) fn add_retained(
-        &mut self,
-        part: &RetainedPart,
+        batch: &HistoryBatch,
         config: &HistoryConfig,
     ) -> Result<(), HistoryError> {
         let mut meta = self.meta;
-        if part.is_last {
-            let first_revision = part.batch.first_revision.max(1);
-            let joins =
-                meta.complete_from_revision != 0 && first_revision <= meta.indexed_revision.saturating_add(1);
-            meta.complete_from_revision =
-                if joins { meta.complete_from_revision.min(first_revision) } else { first_revision };
-            // The parts contain no statements.
-            meta.statements_from_revision = part.batch.last_revision.saturating_add(1);
-            advance(&mut meta, &part.batch);
+        if meta.applied_index != 0 && batch.index <= meta.applied_index {
+            return Ok(());
         }
-        self.write(&records_with_locations(&part.batch, part.first_number).collect::<Vec<_>>(), meta, config)
+        let first_revision = batch.first_revision.max(1);
+        let began = meta.complete_from_revision != 0;
+        // Nothing is missing before the batch if it follows the index without a gap, by log index or by revision.
+        // After a gap, the index is complete only from this batch on.
+        let continues = batch.since_index <= meta.applied_index
+            || began && first_revision <= meta.indexed_revision.saturating_add(1);
+        if !began || !continues {
+            meta.complete_from_revision = first_revision;
+            meta.statements_from_revision = first_revision;
+        }
+        advance(&mut meta, batch);
+        let locate = |number, record: &HistoryRecord| RecordLocation {
+            revision: record.revision,
+            index: batch.index,
+            number,
+        };
+        self.write(
+            &Vec::from_iter(
+                (0..).zip(&batch.records).map(|(number, record)| (locate(number, record), record)),
+            ),
+            meta,
+            config,
+        )
     }
 
     /// Adds records and stores `meta`. Then removes old records, which may be among the added ones.

@@ -1,7 +1,7 @@
 //! `History` finds ended reservations and events: in the usage record, and before it in the history index.
 
+use holdfast_proto::v1;
 use holdfast_proto::v1::read_history_request::Of;
-use holdfast_proto::{ErrorReason, v1};
 
 use crate::client::*;
 use crate::cluster::{Cluster, eventually};
@@ -78,13 +78,4 @@ async fn found_under(rules_version: u32) -> Cluster {
         cluster.leader().await;
     }
     cluster
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_an_index_says_so() {
-    let cluster = Cluster::found(1, |config| config.rules_version = 9);
-    let channel = cluster.channel(cluster.leader().await);
-    publish(channel.clone(), &plan_for_earlier_rules()).await;
-    let said = History::new(channel).read(ask(Of::Tenant("acme".into()))).await.unwrap_err();
-    assert_eq!(failure(&said).reason, ErrorReason::Unsupported);
 }

@@ -75,14 +75,6 @@ async function save(tokens, requests, notice) {
   await admin.sees(notice);
 }
 
-test("a cluster with older rules is told how to upgrade", async () => {
-  await admin.page.route("**/api/admin/cluster", (route) => route.fulfill({ json: { rules_version: 13 } }));
-  await openForm("web");
-  await admin.sees("needs rules version 14, and this cluster has version 13");
-  await admin.sees("holdfast upgrade finish");
-  await admin.page.unroute("**/api/admin/cluster");
-});
-
 test("a plan that a colleague has applied meanwhile is not overwritten", async () => {
   await openForm("web");
   await box("Tokens").waitFor();

@@ -92,7 +92,7 @@ pub fn check(observed: &Observations, findings: &mut Findings) {
     };
     for (subjects, what, effect) in [
         (freezes, "freezes", "do not stop its other spellings"),
-        (amounts, "amounts", "do not apply at gateways from rules version 14 on"),
+        (amounts, "amounts", "do not apply at gateways"),
     ] {
         if !subjects.is_empty() {
             let text = format!(

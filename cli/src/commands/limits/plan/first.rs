@@ -1,7 +1,7 @@
 //! The built-in plan with which `holdfast up` and `holdfast plan init` begin.
 
 use holdfast_client::{CallError, Client, v1};
-use holdfast_ledger::rules::{MAKERS_GUESSES, PRICE_OUTPUT_MAX, WAITING};
+use holdfast_ledger::rules::MAKERS_GUESSES;
 
 use crate::prices::marks::{read_marks, write_marks};
 
@@ -15,36 +15,24 @@ pub async fn publish(
     finish: impl Fn(&str) -> String,
 ) -> Result<v1::PublishResponse, CallError> {
     let published = client.publish_plan(&finish(PLAN), expected_generation, false, actor).await;
-    // An earlier release may have founded the cluster. A new cluster has its rules version only after its first
+    // The previous release may have founded the cluster. A new cluster has its rules version only after its first
     // command, so it cannot be asked in advance.
     if published.is_err()
         && let Ok(active) = client.rules_in_force().await
         && active < MAKERS_GUESSES
     {
-        return client
-            .publish_plan(&finish(&downgrade_plan(active)), expected_generation, false, actor)
-            .await;
+        return client.publish_plan(&finish(&downgrade_plan()), expected_generation, false, actor).await;
     }
     published
 }
 
-/// The first plan without the keys that an earlier rules version does not know.
-fn downgrade_plan(rules_version: u32) -> String {
+/// The first plan without the keys that the previous release does not know.
+fn downgrade_plan() -> String {
     // `from` is the last key of its line.
     let without_dates = |line: &str| {
         line.split_once(", from: {").map_or(format!("{line}\n"), |(price, _)| format!("{price} }}\n"))
     };
-    let mut text = String::from_iter(PLAN.lines().map(without_dates)).replace("    only: makers\n", "");
-    if rules_version < PRICE_OUTPUT_MAX {
-        let mut parts = text.split(", output_max: ");
-        let first = parts.next().unwrap_or_default();
-        text = parts.fold(first.to_owned(), |text, part| {
-            text + part.trim_start_matches(|c: char| c.is_ascii_digit())
-        });
-    }
-    if rules_version < WAITING {
-        text = text.replace("    wait_max: 30s\n", "");
-    }
+    let text = String::from_iter(PLAN.lines().map(without_dates)).replace("    only: makers\n", "");
     write_marks(&text, &read_marks(PLAN))
 }
 
@@ -58,20 +46,12 @@ mod tests {
     #[test]
     fn the_first_plan_has_the_same_prices_under_earlier_rules() {
         let plan = holdfast_ledger::Plan::parse(PLAN).unwrap();
-        let earlier = holdfast_ledger::Plan::parse(&downgrade_plan(WAITING)).unwrap();
+        let earlier = holdfast_ledger::Plan::parse(&downgrade_plan()).unwrap();
         let present = |price: &Price| Price { later: Default::default(), ..price.clone() };
         let [models, earlier_models] =
             [&plan, &earlier].map(|plan| plan.prices.as_ref().unwrap().models.values());
         assert!(models.map(|price| present(price)).eq(earlier_models.map(|price| present(price))));
         assert_eq!(plan.needs.0.unwrap().rules_version, MAKERS_GUESSES);
-        let before = holdfast_ledger::Plan::parse(&downgrade_plan(MAKERS_GUESSES - 1)).unwrap();
-        assert_eq!(before.needs.0.unwrap().rules_version, PRICE_OUTPUT_MAX);
-        assert!(earlier.needs.0.unwrap().rules_version < PRICE_OUTPUT_MAX);
-    }
-
-    #[test]
-    fn the_first_plan_fits_rules_that_have_no_waiting() {
-        let plan = holdfast_ledger::Plan::parse(&downgrade_plan(WAITING - 1)).unwrap();
-        assert!(plan.needs.0.unwrap().rules_version < WAITING);
+        assert!(earlier.needs.0.unwrap().rules_version < MAKERS_GUESSES);
     }
 }

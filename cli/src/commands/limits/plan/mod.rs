@@ -15,7 +15,6 @@ use holdfast_gateway::review::{ReplacementWarnings, Review};
 pub use holdfast_gateway::review::{problems, with_lookalikes};
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::plan::{Plan, PlanError};
-use holdfast_ledger::rules::{MANY_LEGS, RULES_VERSION_FIRST};
 use holdfast_proto::json;
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
@@ -242,7 +241,6 @@ async fn apply(settings: &Settings, file: &Path, guards: &Guards) -> Outcome {
 
 async fn apply_document(settings: &Settings, file: &Path, document: &str, guards: &Guards) -> Outcome {
     let client = calls::client(settings)?;
-    check_rules_version(&client, file, document).await?;
     let next = v1::plan_ref::Plan::Document(document.to_owned());
     let diff = compare_with_active(&client, "plan apply", next.clone()).await?;
     let replacement = ReplacementWarnings::find(&client, next).await;
@@ -298,32 +296,6 @@ fn add_changes(
         document! { ..json::Changed::published(answer), ..known, changes?, late_periods?, hidden_unknown?: comparison.as_ref().err() },
         text,
     )
-}
-
-/// Refuses a plan that puts more limits on a request than rules versions before `MANY_LEGS` allow, while such a
-/// version is active. The ledger would publish the plan, and then refuse those requests.
-async fn check_rules_version(client: &Client, file: &Path, document: &str) -> Outcome {
-    let problems = Review::of(document).map(|review| review.too_many_limits()).unwrap_or_default();
-    if problems.is_empty() {
-        return Ok(());
-    }
-    let active_version = match client.upgrade_status().await {
-        // A new cluster begins with the newest version that all members support.
-        Ok(status) if status.rules_version == 0 => {
-            let supported_versions =
-                status.members.iter().map(|member| member.supports).filter(|supports| *supports > 0);
-            supported_versions.min().unwrap_or(status.newest)
-        }
-        Ok(status) => status.rules_version,
-        Err(error) if error.reason() == Some(ErrorReason::Unsupported) => RULES_VERSION_FIRST,
-        Err(error) => return Err(calls::failure("plan apply", error)),
-    };
-    if active_version >= MANY_LEGS {
-        return Ok(());
-    }
-    Err(Failure { kind: Kind::Refused, ..wrong_document(file, &problems) }.advise(format!(
-        "Nothing was published. Rules version {active_version} is active: run `holdfast upgrade finish` first, or use fewer limits."
-    )))
 }
 
 /// Publishes a document.

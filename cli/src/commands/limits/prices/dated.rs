@@ -11,18 +11,9 @@ use holdfast_ledger::plan::Price;
 
 use super::{ChosenPrices, Target};
 
-/// Whether a plan still needs an entry for each dated name.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum DatedEntries {
-    /// Only for a date with its own price.
-    OwnPrices,
-    /// Gateways before release 0.7.0 do not find a plain entry by a dated name.
-    All,
-}
-
 impl ChosenPrices {
     /// Leaves out the dated entries that the target does not need, and notes them as `obsolete`.
-    pub(super) fn trim_dated_entries(&mut self, target: Option<&Target>, wanted: DatedEntries) {
+    pub(super) fn trim_dated_entries(&mut self, target: Option<&Target>) {
         let active = target.and_then(|target| target.plan.prices.as_ref());
         let extension = target.map(|target| target.extension.clone()).unwrap_or_default();
         self.complete_plain_entries();
@@ -54,7 +45,7 @@ impl ChosenPrices {
                 self.book.models.insert(pattern.clone(), price.clone());
                 merged.models.insert(pattern, price.clone());
             }
-            if wanted == DatedEntries::OwnPrices && (needs_pattern || repeats_plain) {
+            if needs_pattern || repeats_plain {
                 merged.models.remove(&dated);
                 // Keep the entry if, without it, another pattern in the plan would match the dated name.
                 let resolved =

@@ -18,7 +18,6 @@ use holdfast_ledger::plan::{PlanExtension, PriceBook, pattern_of};
 use holdfast_ledger::rules::{DATED_PRICES, RULES_VERSION_MAX};
 use serde_json::json;
 
-use self::dated::DatedEntries;
 use self::own::Ownership;
 use super::plan::{problems, read_text, wrong_document};
 use crate::failure::{Failure, Outcome};
@@ -107,7 +106,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         &[],
         RULES_VERSION_MAX,
     )?;
-    chosen.trim_dated_entries(target.as_ref(), DatedEntries::OwnPrices);
+    chosen.trim_dated_entries(target.as_ref());
     if !settings.output.is_json() {
         eprint!("{}", chosen.notes.text());
     }

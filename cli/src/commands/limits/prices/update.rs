@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use holdfast_gateway::review::{ReplacementWarnings, Review};
 use holdfast_ledger::plan::PlanError;
-use holdfast_ledger::rules::{LISTED_NAMES, PRICE_OUTPUT_MAX};
 use holdfast_proto::v1::plan_ref::Plan as Ref;
 use holdfast_proto::{json, v1};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
 
-use super::{DatedEntries, LIST_BYTES_MAX, Ownership, Selection, Target};
+use super::{LIST_BYTES_MAX, Ownership, Selection, Target};
 use crate::calls;
 use crate::commands::limits::plan::{publish, read_text};
 use crate::failure::{Failure, Outcome};
@@ -56,16 +55,7 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
     let list = read_list(settings, &args.from).await?;
     let rules_version = client.rules_in_force().await.unwrap_or(0);
     let mut chosen = args.selection.choose((&args.from, &list), Some(&target), &PROVIDERS, rules_version)?;
-    if rules_version < PRICE_OUTPUT_MAX {
-        for line in chosen.lines.values_mut() {
-            line.output_max = None;
-        }
-    }
-    // Before the rules version `LISTED_NAMES`, there may be gateways that do not find the price of `gpt-4o` under
-    // `gpt-4o-2024-08-06`. They need an entry for each dated name.
-    let has_old_gateways = rules_version < LISTED_NAMES;
-    let dated = if has_old_gateways { DatedEntries::All } else { DatedEntries::OwnPrices };
-    chosen.trim_dated_entries(Some(&target), dated);
+    chosen.trim_dated_entries(Some(&target));
     chosen.keep_own_prices(&target, &args.ownership)?;
     if args.dry_run && !settings.output.is_json() {
         eprint!("{}", chosen.notes.text());

@@ -8,6 +8,7 @@ mod follow;
 mod providers;
 mod setup;
 mod spelling;
+mod upgrade;
 
 use std::io::IsTerminal;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -124,6 +125,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
 
     // Start the node.
     allocator::keep_pauses_short().map_err(start_failure)?;
+    let saved = block_in_place(|| upgrade::save_old_state(&directory, &node_config.data_dir))?;
     let mode = if directory.is_founded() { StartMode::Normal } else { StartMode::Bootstrap };
     let node = block_in_place(|| Running::start(&node_config, ports, mode)).map_err(convert_node_error)?;
     let has_several_members = node.member_count() > 1;
@@ -145,6 +147,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             );
         }
         let (client, kind) = setup::prepare_ledger(&endpoint, &admin_secret, &directory, args.plan).await?;
+        upgrade::finish(&client, &node_config.data_dir, saved).await;
         if spelling::follow_ledger(&client, &directory, node_config.access.lower_case_users).await? {
             must_start_again = true;
             return Ok(());

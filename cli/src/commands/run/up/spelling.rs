@@ -9,7 +9,6 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 
 use holdfast_client::{CallError, Client, v1};
-use holdfast_ledger::rules::REGISTRY;
 use holdfast_node::storage::write_secret;
 
 use super::directory::{Directory, FOUNDED};
@@ -44,7 +43,7 @@ pub async fn follow_ledger(client: &Client, directory: &Directory, is_on: bool) 
 async fn read_or_write_entry(client: &Client, must_exist: bool) -> Result<bool, CallError> {
     let key = v1::EntryKey { space: "installation".into(), tenant: None, name: "lower_case_users".into() };
     if !must_exist {
-        return Ok(client.rules_in_force().await? >= REGISTRY && client.entry(key).await?.is_some());
+        return Ok(client.entry(key).await?.is_some());
     }
     let id = rand::random::<[u8; 16]>().to_vec().into();
     let write = Some(v1::WriteId { id, deadline_ms: client.ledger_ms() + WRITE_MS });

@@ -85,7 +85,7 @@ impl Accounting {
         let tasks = TaskTracker::new();
         let breaker = LedgerBreaker::with_probes(&settings.breaker, &client, Arc::clone(&metrics));
         let journal = Arc::new(journal);
-        let traffic = Arc::new(Traffic::new(&metrics.ceilings, policy.clone()));
+        let traffic = Arc::new(Traffic::new(&metrics.ceilings));
 
         // The components that use the journal. Each takes its own entries from `recovered`.
         let reports = Reports::new(
@@ -94,7 +94,6 @@ impl Accounting {
             &client,
             policy.clone(),
             Arc::clone(&breaker),
-            Arc::clone(&traffic),
             Arc::clone(&metrics),
         );
         // The default details for the usage record. They are used if nothing else is known about an operation, for

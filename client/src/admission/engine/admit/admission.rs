@@ -111,11 +111,8 @@ impl Admission {
     }
 
     /// What an entry point knows of a request, with the name of this gateway. Details never contain a prompt, a response or a
-    /// secret. Empty while the cluster has no usage record, so that an earlier release can still read the journal.
+    /// secret.
     pub fn make_details(&self, known: v1::UsageDetails) -> Details {
-        if self.policy.borrow().as_ref().is_some_and(|policy| !policy.has_record()) {
-            return Details::NONE;
-        }
         usage::details(v1::UsageDetails {
             gateway: self.name.clone(),
             model: redact_model(known.model),

@@ -144,7 +144,7 @@ impl Execution {
     /// Lowers the hold to `most`, in the units that this has. If the gateway is lost, the request pays no more than that.
     /// Budgets that hold a worst case may keep up to `on_budgets`.
     ///
-    /// Returns false if the hold may be unchanged. Call it only if `Policy::can_lower_holds`.
+    /// Returns false if the hold may be unchanged.
     pub async fn lower_hold(&mut self, admission: &Admission, most: Amounts, on_budgets: Amounts) -> bool {
         match self {
             Execution::ByLedger(running) => {

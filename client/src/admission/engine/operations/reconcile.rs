@@ -16,7 +16,6 @@ use super::background::is_forgotten;
 use super::record::Record;
 use crate::admission::engine::limits::{RECONCILE_AT_ONCE_MAX, RECONCILE_INTERVAL, UNKNOWN_RETRY_MAX};
 use crate::admission::engine::reports::details::{is_marked_lost, mark_lost, strip_tokens_and_prices};
-use crate::admission::engine::reports::is_unsupported;
 use crate::admission::engine::tools::clock::unix_ms;
 use crate::core::{OperationEnd, Reconcile, ReconcileStep, Reconciled};
 use crate::{CallError, Command, State};
@@ -118,12 +117,7 @@ impl Operations {
             step = match step {
                 ReconcileStep::Submit(command) => {
                     let is_settlement = matches!(*command, Command::Settle(_));
-                    let mut answer = client.submit((*command).clone()).await;
-                    // A restore can bring back rules that have no `rate_tokens`.
-                    if is_unsupported(&answer) && record.rate_tokens.take().is_some() {
-                        client = client.with_rate_tokens(None);
-                        answer = client.submit(*command).await;
-                    }
+                    let answer = client.submit(*command).await;
                     if is_settlement {
                         ledger_lacks_start = answer.as_ref().is_err_and(has_no_start);
                     }

@@ -16,10 +16,10 @@ const VERSION: u8 = 1;
 /// records.
 const BACKGROUND_VERSION: u8 = 2;
 
-/// The record version for ended operations with details. It is written only under rules version 10.
+/// The record version for ended operations with details.
 const DETAILS_VERSION: u8 = 3;
 
-/// The record version for ended operations with an amount for rates. It is written only under rules version 15.
+/// The record version for ended operations with an amount for rates.
 const RATE_VERSION: u8 = 4;
 
 /// Far larger than any record. Without this limit, a damaged length could cause a huge allocation, which aborts the process.

@@ -1,8 +1,8 @@
 //! Chooses the *counted name* of a request: the name of its model under which the ledger keeps balances and usage.
 //!
 //! It is the name that matches most limits. For example, `fast` is an alias of `gpt-4o-mini`, and the only limit on a model
-//! names `fast`. A request for `gpt-4o-mini` is then counted as `fast`. Before rules version 15 the ledger gets no other name,
-//! so this one must match all limits. The choice must not change, or balances of limits with `+model` would move.
+//! names `fast`. A request for `gpt-4o-mini` is then counted as `fast`.
+//! The choice must not change, or balances of limits with `+model` would move.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -11,7 +11,6 @@ use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName};
 use holdfast_proto::ledger::plan::{Limit, Plan, PriceBook, pattern_matches, pattern_of};
 use holdfast_proto::ledger::record::FreezeScope;
-use holdfast_proto::ledger::rules::LISTED_NAMES;
 
 use super::{ModelNames, ModelSettings, NamedRequest, Policy, PriceList, PriceSource, resolve};
 
@@ -68,13 +67,7 @@ struct NameRank {
 
 impl Policy {
     /// The name under which the plan lists a provider's model, if that is another name and the ledger counts under it.
-    ///
-    /// Always `None` before the rules version `LISTED_NAMES`. During an upgrade, old and new gateways would otherwise
-    /// send different names for the same request, and so different digests.
     pub fn listed_name(&self, model: &str) -> Option<String> {
-        if self.rules_version < LISTED_NAMES {
-            return None;
-        }
         self.resolve(model).listed.as_ref().filter(|listed| *listed != model).cloned()
     }
 
@@ -129,16 +122,8 @@ impl Policy {
         let ranked = self.rank_choices(request, own, further);
         // If several names are equally good, the first one wins.
         let (rank, best) = ranked.iter().min_by_key(|(rank, _)| Reverse(*rank))?;
-        let checked = if self.has_model_names() {
-            self.check_same_limits(
-                request,
-                best,
-                own.get(rank.model_index.0).copied(),
-                own.iter().chain(further).copied(),
-            )
-        } else {
-            check_covered(best, &best.limits, ranked.iter().map(|(_, other)| other))
-        };
+        let best_model = own.get(rank.model_index.0).copied();
+        let checked = self.check_same_limits(request, best, best_model, own.iter().chain(further).copied());
         Some(checked.map(|()| best.name.clone()))
     }
 
@@ -187,8 +172,8 @@ impl Policy {
                 let price_rank = if costs_more { price_of(model) } else { 0 };
                 let is_priced =
                     price_book.is_some_and(|price_book| has_own_price(price_book, choice.name.as_str()));
-                let is_eligible = !(is_further && choice.has_balance_per_model && self.has_model_names())
-                    || self.is_known_name(choice.name.as_str());
+                let is_eligible =
+                    !(is_further && choice.has_balance_per_model) || self.is_known_name(choice.name.as_str());
                 let rank = NameRank {
                     is_eligible,
                     limit_count: choice.limits.len(),
@@ -280,8 +265,8 @@ fn has_own_price(book: &PriceBook, name: &str) -> bool {
 }
 
 /// The scopes that a freeze or an unfreeze acts on: `scope` itself, and a copy for each other name under which its
-/// model may be counted. The copies are for senders without other names: gateways before rules version 15, and programs
-/// that call the ledger directly.
+/// model may be counted. The copies are for programs that send no other names, because they
+/// call the ledger directly.
 pub fn list_freeze_scopes(plan: Option<&Plan>, scope: &FreezeScope) -> Vec<FreezeScope> {
     let names = plan.zip(scope.model.as_ref()).map(|(plan, model)| list_counted_names(plan, model.as_str()));
     let models = names.unwrap_or_default().into_iter().filter_map(|name| name.parse().ok());

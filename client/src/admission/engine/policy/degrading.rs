@@ -27,13 +27,8 @@ impl Policy {
         rewrite: &'a Rewrite,
         mut models: impl Iterator<Item = &'b str>,
     ) -> Option<&'a ModelName> {
-        models.find_map(|model| {
-            if self.has_model_names() {
-                self.look_up(model).names.iter().find_map(|name| rewrite.model(name.as_str()))
-            } else {
-                self.list_with_aliases(model).find_map(|name| rewrite.model(name))
-            }
-        })
+        models
+            .find_map(|model| self.look_up(model).names.iter().find_map(|name| rewrite.model(name.as_str())))
     }
 
     /// `requested`: the model as the caller has named it. `tier`: how full the budget is. The cheaper model is left out if

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use holdfast_proto::ledger::plan::ParsedPlan;
+use holdfast_proto::ledger::rules::RULES_FLOOR;
 use holdfast_proto::people::PERSON_EVENT;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -331,13 +332,14 @@ async fn read_plan(
     Err(format!("this gateway can read none of the plans that the ledger keeps; the active plan: {problem}"))
 }
 
-/// The active rules version, or 0 from a member of the first release, which does not know the call. This avoids the
-/// status call of the usage record, which might wait behind long reports.
+/// The active rules version. Fails until a leader has raised it to the floor.
 async fn read_rules_version(client: &Client) -> Result<u32, String> {
-    match client.rules_in_force().await {
-        Ok(active) => Ok(active),
-        Err(CallError::Rejected(_) | CallError::Invalid(_)) => Ok(0),
-        Err(error) => Err(error.to_string()),
+    match client.rules_in_force().await.map_err(|error| error.to_string())? {
+        // 0: this member has applied no command yet.
+        active @ 1..RULES_FLOOR => Err(format!(
+            "the cluster follows rules version {active}, and this program needs {RULES_FLOOR}. Upgrade the nodes first"
+        )),
+        active => Ok(active),
     }
 }
 

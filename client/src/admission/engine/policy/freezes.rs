@@ -144,7 +144,6 @@ impl Freezes {
             match self.reload(client, &due).await {
                 Ok(()) => {}
                 Err(CallError::Unavailable(_) | CallError::Unknown(_)) => self.mark_all_outdated(),
-                // Nodes of earlier releases do not show them to a gateway.
                 Err(error) => tracing::debug!(%error, "the gateway may not read the freezes"),
             }
             // Changes that come close together share a round.
@@ -234,7 +233,7 @@ mod tests {
     #[test]
     fn a_freeze_of_the_caller_hides_no_freeze_of_a_model() {
         let plan = "schema: admissionBudget.v1\nroutes: [{ name: chat }]\nlimits: {}\n";
-        let policy = Policy::from_plan_text(plan, true);
+        let policy = Policy::from_plan_text(plan);
         let request = crate::Request::new("acme", "chat").to_reserve(0, 0).unwrap().request;
         let of_caller = FreezeScope::of_route(request.tenant.clone(), None, "chat".parse().unwrap());
         let of_model = FreezeScope { model: Some("small".parse().unwrap()), ..of_caller.clone() };

@@ -1,7 +1,5 @@
 //! The policy says which route, limits and price apply to a request. A background task keeps it up to date; requests
 //! never wait for that task.
-//!
-//! Constants such as `RATE_TOKENS` are the first rules version with a feature.
 
 mod billing;
 mod counted_name;
@@ -26,11 +24,7 @@ use holdfast_proto::ledger::plan::{
     PriceBook, Rollout, Route, Rule, TenantRecord,
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
-use holdfast_proto::ledger::rules::{
-    BUDGET_HOLDS, CEILING_REFUSALS, FINAL_PRICES, IDS_SECRET, KEYED_RETRIES, LOWERED_HOLDS, NEXT_ATTEMPTS,
-    PROVIDER_QUOTAS, RATE_TOKENS, RECORD_NEED, REGISTRY, STATED_MONEY, UPSTREAM_ALERTS, WAIT_CAUSES,
-    WAIT_TIMES,
-};
+use holdfast_proto::ledger::rules::{BUDGET_HOLDS, IDS_SECRET, STATED_MONEY};
 use holdfast_proto::ledger::shard::ShardSubject;
 use holdfast_proto::ledger::{SentLabels, Unit};
 use holdfast_proto::v1::QuotaLine;
@@ -138,11 +132,11 @@ impl Policy {
 
     #[cfg(test)]
     #[allow(clippy::unwrap_used)]
-    pub fn from_plan_text(plan: &str, has_record: bool) -> Policy {
+    pub fn from_plan_text(plan: &str) -> Policy {
         Policy::for_document(
             Arc::new(Plan::parse(plan).unwrap()),
             plan,
-            if has_record { RECORD_NEED.rules_version } else { 0 },
+            holdfast_proto::ledger::rules::RULES_FLOOR,
         )
     }
 
@@ -154,11 +148,6 @@ impl Policy {
     /// The plan, for those who keep it longer than the policy.
     pub fn shared_plan(&self) -> Arc<Plan> {
         Arc::clone(&self.plan)
-    }
-
-    /// Whether the cluster keeps a usage record. It does from rules version 10 on.
-    pub fn has_record(&self) -> bool {
-        self.rules_version >= RECORD_NEED.rules_version
     }
 
     /// What the document of the plan says beyond the plan.
@@ -186,55 +175,6 @@ impl Policy {
         self.rules_version >= STATED_MONEY
     }
 
-    /// Whether the ledger knows the option `full_rate` of a reserve.
-    pub fn has_full_rate(&self) -> bool {
-        self.rules_version >= PROVIDER_QUOTAS
-    }
-
-    /// Whether the ledger knows the option `next_attempt` of a reserve.
-    pub fn has_next_attempt(&self) -> bool {
-        self.rules_version >= NEXT_ATTEMPTS
-    }
-
-    /// Whether the ledger knows the option `key_only` of a reserve.
-    pub fn has_keyed_retries(&self) -> bool {
-        self.rules_version >= KEYED_RETRIES
-    }
-
-    /// Whether a price may be `final`.
-    pub fn has_final_prices(&self) -> bool {
-        self.rules_version >= FINAL_PRICES
-    }
-
-    /// Whether the ledger can lower the hold of a running request.
-    pub fn can_lower_holds(&self) -> bool {
-        self.rules_version >= LOWERED_HOLDS
-    }
-
-    /// Whether the ledger takes `rate_tokens`, and gives an attempt that holds slots a short usage deadline.
-    pub fn has_rate_tokens(&self) -> bool {
-        self.rules_version >= RATE_TOKENS
-    }
-
-    /// Whether the details of a request may have `waited_ms`.
-    pub fn has_waited_ms(&self) -> bool {
-        self.rules_version >= WAIT_TIMES
-    }
-
-    /// Whether they may have `waited_for`.
-    pub fn has_waited_for(&self) -> bool {
-        self.rules_version >= WAIT_CAUSES
-    }
-
-    pub(crate) fn has_ceiling_refusals(&self) -> bool {
-        self.rules_version >= CEILING_REFUSALS
-    }
-
-    /// Whether gateways may report outages of upstreams.
-    pub fn has_upstream_alerts(&self) -> bool {
-        self.rules_version >= UPSTREAM_ALERTS
-    }
-
     /// Whether the price under a key of the plan is a guess.
     pub fn is_guessed(&self, key: &str) -> bool {
         self.plan.prices.as_ref().is_some_and(|book| prices::is_guessed(book, &self.model_settings, key))
@@ -243,11 +183,6 @@ impl Policy {
     /// Whether gateways sign ids with the ledger's secret.
     pub fn has_ids_secret(&self) -> bool {
         self.rules_version >= IDS_SECRET
-    }
-
-    /// Whether the cluster has the registry.
-    pub fn has_registry(&self) -> bool {
-        self.rules_version >= REGISTRY
     }
 
     /// The route that decides about a request.
@@ -463,7 +398,7 @@ limits:
     /// A refusal by a limit takes shards away from all who share the limit.
     #[test]
     fn a_group_or_a_run_at_its_limit_costs_others_no_shards() {
-        let policy = Policy::from_plan_text(PLAN, true);
+        let policy = Policy::from_plan_text(PLAN);
         for (id, wanted) in [
             ("company", (true, true)),
             ("department", (true, false)),

@@ -1,7 +1,7 @@
 //! All names of a model. A limit, quota, route, freeze or `degrade` rule holds for the model if it has any of them.
 //!
-//! The list depends only on the prices and the aliases, so no new limit or route takes a name away. From rules version 15
-//! on, a request carries it to the ledger, beside its counted name.
+//! The list depends only on the prices and the aliases, so no new limit or route takes a name away. A request
+//! carries it to the ledger, beside its counted name.
 
 use std::ops::{Deref, DerefMut};
 
@@ -9,7 +9,6 @@ use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::limits::OTHER_NAMES_BYTES_MAX;
 use holdfast_proto::ledger::plan::Match;
-use holdfast_proto::ledger::rules::MODEL_NAMES;
 use holdfast_proto::ledger::{Amounts, OtherNames};
 
 use super::prices::list_entries;
@@ -92,16 +91,8 @@ pub(super) fn list_names(
 }
 
 impl Policy {
-    /// Whether the ledger knows other names of a model, and the option `key_only`.
-    pub fn has_model_names(&self) -> bool {
-        self.rules_version >= MODEL_NAMES
-    }
-
-    /// The names of these providers' models, without the counted one. Empty before rules version 15.
+    /// The names of these providers' models, without the counted one.
     pub fn list_other_names(&self, counted: &str, models: &[&str]) -> OtherNames {
-        if !self.has_model_names() {
-            return OtherNames::NONE;
-        }
         let mut names: Vec<ModelName> = Vec::new();
         for model in models {
             names.extend(self.look_up(model).names.iter().filter(|name| name.as_str() != counted).cloned());
@@ -180,13 +171,16 @@ limits:
 ";
     const BEDROCK: &str = "us.anthropic.claude-sonnet-4-6";
 
-    fn policy(rules_version: u32, aliases: &[(&str, &str)]) -> Arc<Policy> {
+    fn policy(aliases: &[(&str, &str)]) -> Arc<Policy> {
         let mut settings = ModelSettings::default();
         for (alias, model) in aliases {
             settings.add_alias(alias, model, vec![(*model).to_owned()]);
         }
-        Arc::new(Policy::for_plan(Arc::new(Plan::parse(PLAN).unwrap()), rules_version))
-            .with_model_settings(&Arc::new(settings))
+        Arc::new(Policy::for_plan(
+            Arc::new(Plan::parse(PLAN).unwrap()),
+            holdfast_proto::ledger::rules::RULES_FLOOR,
+        ))
+        .with_model_settings(&Arc::new(settings))
     }
 
     fn request(model: &str) -> NamedRequest {
@@ -200,7 +194,7 @@ limits:
 
     #[test]
     fn a_model_has_the_entries_of_its_forms_and_all_their_aliases() {
-        let policy = policy(MODEL_NAMES, &[("writer", "claude-sonnet-4-6"), ("in-us", BEDROCK)]);
+        let policy = policy(&[("writer", "claude-sonnet-4-6"), ("in-us", BEDROCK)]);
         for (model, wanted) in [
             (BEDROCK, &["claude-sonnet-4-6", "in-us", "writer"][..]),
             ("claude-sonnet-4-6", &["writer"]),
@@ -218,23 +212,18 @@ limits:
     }
 
     #[test]
-    fn two_names_of_one_model_are_ambiguous_only_before_the_upgrade() {
+    fn two_names_of_one_model_are_not_ambiguous() {
         let aliases = [("writer", "claude-sonnet-4-6")];
-        let mut before = request("writer");
-        assert!(policy(MODEL_NAMES - 1, &aliases).rename_model(&mut before).is_err());
-        assert!(before.other_names.is_empty());
-
-        let policy = policy(MODEL_NAMES, &aliases);
+        let policy = policy(&aliases);
         let mut after = request("writer");
         policy.rename_model(&mut after).unwrap();
-        assert_eq!(after.model, before.model, "the counted name stays");
         let limits: Vec<&str> = policy.limits_for(&after).map(|limit| limit.id.as_str()).collect();
         assert_eq!(limits, ["by-alias", "by-entry"]);
     }
 
     #[test]
     fn further_models_add_no_names_and_escape_no_limit() {
-        let policy = policy(MODEL_NAMES, &[("writer", "claude-sonnet-4-6"), ("quick", "small")]);
+        let policy = policy(&[("writer", "claude-sonnet-4-6"), ("quick", "small")]);
         let name = |own: &str, further: &str| policy.name_models(&request(own), &[own], &[further]);
         assert_eq!(texts(&name("claude-sonnet-4-6", "small").unwrap().others), ["writer"]);
         assert!(name("claude-sonnet-4-6", "other").is_err());
@@ -246,14 +235,14 @@ limits:
         let many: Vec<String> = (0..500).map(|number| format!("alias-number-{number}")).collect();
         let aliases: Vec<_> =
             many.iter().map(String::as_str).chain(["writer"]).map(|alias| (alias, "m")).collect();
-        let names = policy(MODEL_NAMES, &aliases).list_other_names("m", &["m"]);
+        let names = policy(&aliases).list_other_names("m", &["m"]);
         assert!(texts(&names).contains(&"writer") && texts(&names).len() > 200);
     }
 
     #[test]
     fn spellings_share_a_shard_unless_a_name_adds_a_limit() {
         let subject_of = |aliases: &[(&str, &str)], model: &str| {
-            let policy = policy(MODEL_NAMES, aliases);
+            let policy = policy(aliases);
             let mut request = request(model);
             policy.rename_model(&mut request).unwrap();
             policy.name_shard_subject(&request)

@@ -3,13 +3,12 @@
 //!
 //! Each report has an id that contains its creation time, and the ledger refuses ids that are too old.
 //!
-//! A report is one command of the ledger, which books each id once. What cannot be booked now waits in the `backlog`. A cluster
-//! that has not finished its upgrade lacks the command, so the gateway imitates it there (`legacy`).
+//! A report is one command of the ledger, which books each id once. What cannot be booked now waits in the `backlog`.
 
 mod backlog;
 pub mod details;
 mod from_receipt;
-mod legacy;
+mod left_charges;
 mod lost;
 pub mod runs;
 mod settlements;
@@ -17,7 +16,6 @@ mod settling;
 pub mod traffic;
 mod unheld;
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -28,11 +26,12 @@ use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::command::{Report, Request};
 use holdfast_proto::ledger::ids::IdempotencyKey;
 use holdfast_proto::ledger::plan::LabelSource;
+use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::backlog::{Backlog, BacklogEntry, BacklogItem, Ceilings};
-use self::legacy::LegacyReporter;
+use self::left_charges::list_left_charges;
 pub(crate) use self::lost::{LostUsage, find_first_row};
 use self::settlements::Settlements;
 pub use self::settlements::{JournalOutcome, Settlement};
@@ -48,7 +47,7 @@ use crate::admission::engine::metrics::AdmissionMetrics;
 use crate::admission::engine::policy::{LatestPolicy, NamedRequest};
 use crate::admission::engine::tools::log_throttle::LogThrottle;
 
-use self::traffic::Traffic;
+use crate::admission::engine::tools::names::truncate_hash;
 use crate::core::OperationEnd;
 use crate::usage::Details;
 use crate::{
@@ -97,8 +96,8 @@ impl UsageReport {
 pub enum Booking {
     /// The ledger has its receipt.
     Receipt(Decided),
-    /// The ledger has no receipt under its id. `is_new` is false for a repetition.
-    Charged { revision: u64, is_new: bool },
+    /// Its id was released before, so it is booked under another one. `is_new` is false for a repetition.
+    UnderOtherId { revision: u64, is_new: bool },
 }
 
 impl Booking {
@@ -109,7 +108,7 @@ impl Booking {
                 receipt.ended_revision == Some(*revision)
             }
             Booking::Receipt(_) => false,
-            Booking::Charged { is_new, .. } => *is_new,
+            Booking::UnderOtherId { is_new, .. } => *is_new,
         }
     }
 }
@@ -120,10 +119,9 @@ pub struct Reports {
     journal: Arc<Journal>,
     backlog: Backlog,
     settlements: Settlements,
-    earlier: LegacyReporter,
+    left_charges: Vec<Entry>,
     policy: LatestPolicy,
     breaker: Arc<LedgerBreaker>,
-    traffic: Arc<Traffic>,
     metrics: Arc<AdmissionMetrics>,
     log_throttle: LogThrottle,
 }
@@ -136,7 +134,6 @@ impl Reports {
         client: &Client,
         policy: LatestPolicy,
         breaker: Arc<LedgerBreaker>,
-        traffic: Arc<Traffic>,
         metrics: Arc<AdmissionMetrics>,
     ) -> Arc<Reports> {
         let ceilings = Ceilings {
@@ -148,10 +145,9 @@ impl Reports {
             journal: Arc::clone(journal),
             settlements: Settlements::new(journal, entries, ceilings.clone()),
             backlog: Backlog::new(Arc::clone(journal), entries, ceilings),
-            earlier: LegacyReporter::new(journal, entries, client, policy.clone(), &metrics),
+            left_charges: list_left_charges(entries),
             policy,
             breaker,
-            traffic,
             metrics,
             log_throttle: LogThrottle::default(),
         })
@@ -227,39 +223,25 @@ impl Reports {
             let without_key = UsageReport { report: Report { key: None, ..report.clone() }, ..usage.clone() };
             booked = self.send(&client, &without_key).await;
         }
-        let booked = booked?;
-        // Add a newly booked report to the traffic statistics. Envoy's report also counts if the receipt has its id,
-        // since an earlier attempt without an answer may have booked it. An overrun was already counted with its
-        // request.
-        let has_same_id = matches!(&booked, Booking::Receipt(Decided { done: Done::Receipt(has), .. }) if has.id == report.id);
-        if (*origin == Origin::Envoy && has_same_id)
-            || (matches!(origin, Origin::Envoy | Origin::Caller) && booked.is_new())
-        {
-            self.traffic.count_envoy_usage(&report.request, report.used());
-        }
-        Ok(booked)
+        booked
     }
 
-    async fn send(&self, client: &Client, usage: &UsageReport) -> Result<Booking, CallError> {
-        if usage.report.key.is_some() && self.earlier.has_charged(usage) {
-            return Ok(Booking::Charged { revision: 0, is_new: false });
-        }
-        let mut answer = client.report(&usage.report).await;
-        let mut client = Cow::Borrowed(client);
-        // A restore can bring back rules that have no `other_names`.
-        if is_unsupported(&answer) && !usage.other_names.is_empty() {
-            client = Cow::Owned(client.into_owned().with_other_names(OtherNames::none()));
-            answer = client.report(&usage.report).await;
-        }
-        let client: &Client = &client;
-        let booked = match answer {
-            Ok(decided) => Ok(Booking::Receipt(decided)),
-            Err(error) => match error.reason() {
-                Some(ErrorReason::Unsupported) => Box::pin(self.earlier.imitate(client, usage)).await,
-                Some(ErrorReason::Conflict) => Box::pin(self.earlier.find_settled(client, usage)).await,
-                Some(ErrorReason::WrongState) => Box::pin(self.earlier.find_charged(client, usage)).await,
-                _ => Err(error),
-            },
+    async fn send(
+        &self,
+        client: &Client,
+        UsageReport { report, .. }: &UsageReport,
+    ) -> Result<Booking, CallError> {
+        let booked = match client.report(report).await {
+            Err(error) if error.reason() == Some(ErrorReason::WrongState) => {
+                // Every gateway derives the same id, so the ledger books it once.
+                let hash = truncate_hash(Sha256::new().chain_update(report.id.to_string()));
+                let id = ReservationId::from_parts(report.id.time_ms(), hash);
+                client.report(&Report { id, ..report.clone() }).await.map(|decided| Booking::UnderOtherId {
+                    revision: decided.revision,
+                    is_new: Booking::Receipt(decided).is_new(),
+                })
+            }
+            answer => answer.map(Booking::Receipt),
         };
         booked.map_err(CallError::without_access)
     }
@@ -311,8 +293,6 @@ impl Reports {
 
     /// Books the reports that wait, until `stop` is cancelled. Then goes on for a short time; the journal keeps the rest.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        // Stop the legacy reporter last, since the final rounds may give it more to send.
-        let stop_legacy = CancellationToken::new();
         let rounds = async {
             while !stop.is_cancelled() {
                 if !self.send_round().await {
@@ -320,9 +300,8 @@ impl Reports {
                 }
             }
             let _ = timeout(RECONCILE_INTERVAL, async { while self.send_round().await {} }).await;
-            stop_legacy.cancel();
         };
-        tokio::join!(rounds, self.earlier.run(&stop_legacy));
+        tokio::join!(rounds, stop.run_until_cancelled(self.book_left_charges()));
     }
 
     /// Sends some reports of each tenant whose turn it is. Returns whether the ledger has answered.
@@ -404,11 +383,6 @@ impl Reports {
         let found = self.client.history(v1::ReadHistoryRequest { of, ..Default::default() }).await;
         found.is_ok_and(|found| !found.entries.is_empty())
     }
-}
-
-/// Whether the ledger has refused a call because its active rules lack something in it.
-pub(super) fn is_unsupported<T>(answer: &Result<T, CallError>) -> bool {
-    answer.as_ref().is_err_and(|error| error.reason() == Some(ErrorReason::Unsupported))
 }
 
 /// Whether a later attempt may succeed.

@@ -18,7 +18,6 @@ use prost::Message;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::is_unsupported;
 use crate::admission::engine::journal::{Change, Entry, Journal, Space};
 use crate::admission::engine::limits::{
     RECONCILE_INTERVAL, REPORT_DEADLINE, REPORT_PAUSE, RUNS_PAGE_BYTES, RUNS_WAITING_MAX,
@@ -173,9 +172,9 @@ impl Runs {
         }
     }
 
-    /// Takes the room for one run. `None` if there is none, or if the cluster has no usage record.
+    /// Takes the room for one run. `None` if there is none, or if the gateway has no plan yet.
     pub(crate) fn take_permit(&self, request: &Request) -> Option<Permit> {
-        if !self.has_record() {
+        if self.policy.borrow().is_none() {
             return None;
         }
         let room = self.ceiling.take(Some(&request.tenant), 1);
@@ -235,20 +234,12 @@ impl Runs {
     /// Sends pages until no run waits, or the ledger does not answer. May be cancelled: a run waits until it is confirmed.
     async fn send_all(&self) {
         let mut singles_left = self.sending.lock().await;
-        while self.breaker.is_reachable() && self.has_record() {
-            let Some(mut page) = self.next_page(if *singles_left > 0 { 1 } else { RUNS_PER_PAGE_MAX }).await
+        while self.breaker.is_reachable() && self.policy.borrow().is_some() {
+            let Some(page) = self.next_page(if *singles_left > 0 { 1 } else { RUNS_PER_PAGE_MAX }).await
             else {
                 return;
             };
-            let mut answer = self.client.add_runs(page.clone()).await;
-            // A restore can bring back rules that have no `other_names`.
-            if is_unsupported(&answer) && page.runs.iter().any(|run| !run.other_names.is_empty()) {
-                for run in &mut page.runs {
-                    run.other_names.clear();
-                }
-                answer = self.client.add_runs(page.clone()).await;
-            }
-            match answer.map_err(CallError::without_access) {
+            match self.client.add_runs(page.clone()).await.map_err(CallError::without_access) {
                 Ok(_) => {}
                 Err(error) if error.reason() != Some(ErrorReason::Invalid) => {
                     tracing::debug!(%error, "the ledger did not take requests that ran without it; the gateway tries again");
@@ -295,10 +286,6 @@ impl Runs {
         }
         self.journal.flush().await.ok()?;
         Some(v1::AddRunsRequest { gateway: self.name.clone(), boot_epoch, runs })
-    }
-
-    fn has_record(&self) -> bool {
-        self.policy.borrow().as_ref().is_some_and(|policy| policy.has_record())
     }
 
     fn note_lost(&self, tenant: &str, why: &str) {
@@ -377,12 +364,12 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
 ";
 
     /// The runs of a gateway that cannot reach a ledger.
-    fn start(dir: &Path, has_record: bool) -> Arc<Runs> {
+    fn start(dir: &Path) -> Arc<Runs> {
         let (journal, left) = Journal::open(dir, None).unwrap();
         let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
         let metrics = Arc::new(AdmissionMetrics::new(Ceilings::new(10)));
         let breaker = LedgerBreaker::new(&BreakerSettings::default(), Arc::clone(&metrics));
-        let policy = watch::channel(Some(Arc::new(Policy::from_plan_text(PLAN, has_record)))).1;
+        let policy = watch::channel(Some(Arc::new(Policy::from_plan_text(PLAN)))).1;
         Runs::new("a", &Arc::new(journal), &left, &client, policy, breaker, metrics)
     }
 
@@ -415,19 +402,19 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
     #[tokio::test]
     async fn a_run_keeps_its_number_through_restarts_and_a_page_is_of_one_start() {
         let dir = tempfile::tempdir().unwrap();
-        let first = start(dir.path(), true);
+        let first = start(dir.path());
         pass(&first, "acme");
         let running = first.begin(&request("beta"), &SentLabels::NONE, &Details::NONE);
         first.journal.close().await;
         drop(running);
 
-        let second = start(dir.path(), true);
+        let second = start(dir.path());
         let wanted = [(first.boot_epoch, 1), (second.boot_epoch, 1)];
         assert!(second.boot_epoch > first.boot_epoch);
         assert_eq!(numbers(&second), wanted);
         second.journal.close().await;
 
-        let third = start(dir.path(), true);
+        let third = start(dir.path());
         assert_eq!(numbers(&third), wanted);
         let page = third.next_page(RUNS_PER_PAGE_MAX).await.unwrap();
         assert_eq!((page.boot_epoch, page.runs.len()), (first.boot_epoch, 1));
@@ -436,24 +423,11 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
     #[tokio::test]
     async fn a_flood_fills_only_its_share_and_is_counted() {
         let dir = tempfile::tempdir().unwrap();
-        let runs = start(dir.path(), true);
+        let runs = start(dir.path());
         let _flood = runs.ceiling.count(Some(&"acme".parse().unwrap()), RUNS_WAITING_MAX / 2 + 1);
         pass(&runs, "acme");
         pass(&runs, "beta");
         assert_eq!((numbers(&runs).len(), runs.metrics.runs_lost.get()), (1, 1));
-    }
-
-    #[tokio::test]
-    async fn nothing_is_kept_without_a_usage_record() {
-        let dir = tempfile::tempdir().unwrap();
-        let runs = start(dir.path(), false);
-        pass(&runs, "acme");
-        assert!(runs.begin(&request("acme"), &SentLabels::NONE, &Details::NONE).is_none());
-        runs.journal.close().await;
-        assert_eq!(
-            (Journal::open(dir.path(), None).unwrap().1, runs.metrics.runs_lost.get()),
-            (Vec::new(), 0)
-        );
     }
 
     #[test]

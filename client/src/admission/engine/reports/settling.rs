@@ -14,7 +14,7 @@ use crate::core::OperationEnd;
 use crate::core::wallet::{take_unheld, used_amounts};
 use crate::usage::Details;
 use crate::{
-    Amounts, CallError, Command, Decided, Done, ErrorReason, FieldError, Receipt, ReservationId, State, Unit,
+    Amounts, CallError, Command, Done, ErrorReason, FieldError, Receipt, ReservationId, State, Unit,
 };
 
 /// The operation id of all holds of Envoy. The port for Envoy may be open to everybody, so it may settle only
@@ -156,14 +156,7 @@ impl Reports {
         let mut details = details.clone();
         let unheld = Unheld::split_off(*id, &receipt.reserved, &mut actual, &mut details);
         let settle = Command::Settle(Settle { id: *id, operation, actual, estimated: *estimated });
-        if let Decided { done: Done::Receipt(ended), revision, .. } =
-            client.with_details(details).submit(settle).await?
-            && ended.ended_revision == Some(revision)
-            && let Some(used) = ended.actual
-        {
-            let model = report.as_ref().and_then(|usage| usage.report.request.model.as_ref());
-            self.traffic.count_reported_usage(&subject.tenant, model, used);
-        }
+        client.with_details(details).submit(settle).await?;
         let original = settlement.original.as_deref().or(report.as_deref());
         // After a conflict, the usage of an earlier settlement or of a correction counts.
         if let Some(unheld) = unheld

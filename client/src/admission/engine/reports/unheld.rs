@@ -29,7 +29,7 @@ impl Unheld {
         Some(Unheld::new(id, take_unheld(held, stated)?, details))
     }
 
-    /// As [`Unheld::split_off`], for a correction. There, an amount of 0 replaces an estimate too.
+    /// As [`Unheld::split_off`], for a correction. It makes the report final, also if it states none of these units.
     pub fn split_off_correction(
         id: ReservationId,
         held: &Amounts,
@@ -41,7 +41,8 @@ impl Unheld {
             used.set(unit, stated.get(unit));
             stated.set(unit, None);
         }
-        (!used.is_empty()).then(|| Unheld::new(id, used.with(Unit::Requests, 0), details))
+        (held.get(Unit::Tokens).is_none() || held.get(Unit::Micros).is_none())
+            .then(|| Unheld::new(id, used.with(Unit::Requests, 0), details))
     }
 
     fn new(id: ReservationId, used: Amounts, details: &mut Details) -> Unheld {

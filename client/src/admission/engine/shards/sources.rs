@@ -73,7 +73,7 @@ mod tests {
         for (id, keys) in limits {
             plan += &format!("  {id}: {{ {keys}, unit: tokens, period: {{ limit: 9, every: lifetime }} }}\n");
         }
-        Policy::from_plan_text(&plan, true)
+        Policy::from_plan_text(&plan)
     }
 
     #[test]

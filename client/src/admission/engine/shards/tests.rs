@@ -20,7 +20,6 @@ use crate::admission::engine::link::ledger_breaker::LedgerBreaker;
 use crate::admission::engine::metrics::AdmissionMetrics;
 use crate::admission::engine::reports::Reports;
 use crate::admission::engine::reports::runs::Runs;
-use crate::admission::engine::reports::traffic::Traffic;
 use crate::admission::engine::settings::AdmissionSettings;
 use crate::core::OperationEnd;
 use crate::core::wallet::{Fence, NamedRun, Run, ShardEnd, ShardSubject, Terms, Wallet};
@@ -40,9 +39,7 @@ fn start(dir: &Path) -> (Arc<Shards>, Arc<Journal>, Vec<Entry>) {
     let breaker = LedgerBreaker::new(&settings.breaker, Arc::clone(&metrics));
     let policy = watch::channel(None).1;
     let runs = Runs::new("a", &journal, &left, &client, policy.clone(), breaker.clone(), metrics.clone());
-    let traffic = Arc::new(Traffic::new(&metrics.ceilings, policy.clone()));
-    let reports =
-        Reports::new(&journal, &left, &client, policy.clone(), breaker.clone(), traffic, metrics.clone());
+    let reports = Reports::new(&journal, &left, &client, policy.clone(), breaker.clone(), metrics.clone());
     let records = ShardJournal::new(Arc::clone(&journal), runs, reports);
     (Shards::new(&settings, &client, policy, breaker, metrics, records, &left), journal, left)
 }

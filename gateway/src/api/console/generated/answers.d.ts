@@ -159,6 +159,7 @@ export type Cluster = {
   notes: Array<string>;
   now: Instant;
   rules_version: Count | null;
+  rules_version_newest: Count | null;
 };
 
 export type Coverage = {

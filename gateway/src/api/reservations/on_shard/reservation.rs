@@ -200,7 +200,7 @@ impl ShardReservation {
         }
     }
 
-    /// Ends the reservation with what was used. Returns what was booked, or `None` if an earlier call has booked it.
+    /// Ends the reservation with what was used.
     /// Do not cancel it: a repetition would report the overrun again.
     pub(crate) async fn settle(
         &mut self,
@@ -209,14 +209,14 @@ impl ShardReservation {
         estimated: bool,
         mut details: Details,
         now_ms: u64,
-    ) -> Result<Option<Amounts>, CallError> {
+    ) -> Result<(), CallError> {
         let state = self.state;
         let unheld = Unheld::split_off(self.id, &self.request.amounts_asked(), &mut reported, &mut details);
         let used = used_amounts(&self.request.amounts_asked(), &reported, estimated)
             .map_err(|refusal| convert_run_refusal(refusal, &self.wording))?;
         if state == State::Settled {
             let is_same = self.actual == Some(used) && self.estimated == estimated;
-            return if is_same { Ok(None) } else { Err(convert_refusal(Refusal::Conflict { state })) };
+            return if is_same { Ok(()) } else { Err(convert_refusal(Refusal::Conflict { state })) };
         }
         let (Some(run), State::Started) = (&self.run, state) else {
             return Err(convert_refusal(Refusal::WrongState { state }));
@@ -241,7 +241,7 @@ impl ShardReservation {
         self.actual = Some(used);
         self.estimated = estimated;
         self.end(State::Settled, now_ms);
-        Ok(Some(used))
+        Ok(())
     }
 
     /// Ends a reservation that was not started.

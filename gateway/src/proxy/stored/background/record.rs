@@ -101,7 +101,7 @@ impl Record {
             price: tally.price.as_deref().map(StoredPrice::from_price),
             is_final: tally.prices.is_final,
             counts_money: tally.counts_money,
-            facts: tally.copy_supported_trail(),
+            facts: tally.trail.clone(),
             options: tally.prices.assumed.options.clone(),
             others: tally
                 .prices

@@ -1,8 +1,7 @@
 //! Keeps the ids of each tenant's batches, uploads and output files in the registry. node/FORMATS.md describes the
 //! entries.
 //!
-//! An entry waits in memory if the ledger cannot store it now. That happens during an outage, and while the cluster
-//! follows an older rules version that has no registry. In the second case, the entries in memory are the whole list.
+//! An entry waits in memory during an outage of the ledger.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -47,7 +47,7 @@ impl Lineage {
             }
             Adjustment::EndBoost { boost } => self.end_boost(boost, header.rules_version)?,
         }
-        // Each alert is sent once in an epoch. Since the rules version `SPENT_ALERTS`, a larger allowance allows alerts
+        // Each alert is sent once in an epoch. A larger allowance allows alerts
         // again, and lower usage allows only the alert about refusals again.
         if header.rules_version >= SPENT_ALERTS {
             if self.comparable_allowance() > gave {

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 use super::reading::ReadFailure;
 use crate::api::{Context, fields};
 use crate::history;
-use crate::storage::history::{HistoryError, HistoryReader};
+use crate::storage::history::{HistoryArchive, HistoryError};
 use crate::storage::limits::{HISTORY_PAGE_BYTES_MAX, HISTORY_PAGE_RECORDS_MAX};
 use crate::usage::{Needle, Reader, Scan};
 
@@ -77,11 +77,6 @@ impl Query {
     }
 
     fn answer(&self, cx: &Context, reader: &mut Reader<'_>) -> Result<v1::ReadHistoryResponse, ReadFailure> {
-        if !cx.is_recording() {
-            let none =
-                || unavailable("this member keeps no history; ask another member, or set history.enabled");
-            return Ok(self.answer_from_index(cx, cx.history.as_ref().ok_or_else(none)?)?);
-        }
         let indexed_revision = cx.replica().revision();
         let first = (!reader.kept.is_empty()).then(|| reader.first_from(0)).transpose()?.flatten();
         // The first revision that the record has completely. If old rows were removed, the revision of the first kept
@@ -156,7 +151,7 @@ impl Query {
     fn answer_from_index(
         &self,
         cx: &Context,
-        index: &HistoryReader,
+        index: &HistoryArchive,
     ) -> Result<v1::ReadHistoryResponse, Failure> {
         let failed = |error: HistoryError| unavailable(&error.to_string());
         let page = match &self.subject {

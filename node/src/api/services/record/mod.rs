@@ -16,7 +16,6 @@ mod turns;
 use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
-use holdfast_ledger::rules::{FREE_ATTEMPTS, TRAILS, WAIT_CAUSES, WAIT_TIMES};
 use holdfast_ledger::usage::AddRuns;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::{ErrorReason, Failure, v1};
@@ -49,7 +48,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
     async fn list(&self, request: Request<v1::ListUsageRequest>) -> Result<Response<v1::UsagePage>, Status> {
         let page = async {
             let listing = list::RowQuery::new(&self.cx, request.get_ref())?;
-            self.wait_for_record(&request, request.get_ref().stale).await?;
+            self.wait_for_read_point(&request, request.get_ref().stale).await?;
             Arc::new(listing).read_page(&self.cx, request.get_ref().after).await
         };
         self.cx.answer(page.await)
@@ -62,7 +61,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
         let pages = async {
             let first = request.get_ref().list.clone().unwrap_or_default();
             let listing = list::RowQuery::new(&self.cx, &first)?;
-            self.wait_for_record(&request, first.stale).await?;
+            self.wait_for_read_point(&request, first.stale).await?;
             Ok(turns::end_when_unread(listing.stream_pages(
                 &self.cx,
                 first.after,
@@ -77,7 +76,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
         request: Request<v1::UsageReportRequest>,
     ) -> Result<Response<Answers<v1::UsageReport>>, Status> {
         let report = async {
-            self.wait_for_record(&request, request.get_ref().stale).await?;
+            self.wait_for_read_point(&request, request.get_ref().stale).await?;
             long::report(&self.cx, request.get_ref())
         };
         self.cx.answer(report.await)
@@ -88,7 +87,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
         request: Request<v1::ActivityRequest>,
     ) -> Result<Response<v1::ActivityPage>, Status> {
         let page = async {
-            self.wait_for_record(&request, request.get_ref().stale).await?;
+            self.wait_for_read_point(&request, request.get_ref().stale).await?;
             activity::read_page(&self.cx, request.get_ref()).await
         };
         self.cx.answer(page.await)
@@ -109,7 +108,6 @@ impl v1::usage_record_server::UsageRecord for RecordService {
                 }
                 tokio::time::sleep(USAGE_FOLLOW_POLL).await;
             }
-            self.cx.check_recording()?;
             long::verify(&self.cx, request.get_ref())
         };
         self.cx.answer(check.await)
@@ -121,11 +119,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
     ) -> Result<Response<v1::AddRunsResponse>, Status> {
         let added = async {
             let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-            let mut runs = request.into_inner();
-            let rules_version = self.cx.replica().rules_version();
-            for details in runs.runs.iter_mut().flat_map(|run| &mut run.details) {
-                clear_unsupported_details(details, rules_version);
-            }
+            let runs = request.into_inner();
             match self.cx.propose_one(Command::AddRuns(AddRuns::try_from(&runs)?), at).await? {
                 (Answer::RunsAdded { added }, _) => Ok(v1::AddRunsResponse { added }),
                 (Answer::Refused(refusal), revision) => Err(Failure::from(&refusal).at_revision(revision)),
@@ -156,26 +150,19 @@ impl RecordService {
             .wait_for_read_point(stale, deadline::for_call(request.metadata(), self.cx.bounds.deadline)?)
             .await
     }
-
-    /// As `wait_for_read_point`, but fails if the active rules version has no usage record yet.
-    async fn wait_for_record<T: Sync>(&self, request: &Request<T>, stale: bool) -> Result<(), Failure> {
-        self.wait_for_read_point(request, stale).await?;
-        self.cx.check_recording()
-    }
 }
 
-/// Clears those details of a run that the active rules version does not have. A *run* is a request that a gateway has
-/// served on emergency capacity.
+/// Other commands carry their details as opaque bytes, but each member decodes and encodes the details of a *run*: a request that
+/// a gateway has served on emergency capacity. A member of the previous release would drop a new field, and store another row.
 ///
-/// Other commands carry their details as opaque bytes, but each member decodes and encodes the details of a run. An
-/// older member would drop a new field, and would store a different row than the others.
-///
-/// The patterns name every field, so that a new one does not compile until it has its rules version here.
-fn clear_unsupported_details(details: &mut v1::UsageDetails, rules_version: u32) {
-    const _: () = assert!(
-        holdfast_proto::usage::CLASSES.len() == 8,
-        "an earlier release refuses a new class of tokens"
-    );
+/// So the patterns name every field. A new one does not compile until `add_runs` clears it under the rules of that release.
+const _: fn(&v1::UsageDetails) = |details| {
+    const {
+        assert!(
+            holdfast_proto::usage::CLASSES.len() == 8,
+            "the previous release refuses a new class of tokens"
+        )
+    };
     let v1::UsageDetails {
         gateway: _,
         model: _,
@@ -187,28 +174,14 @@ fn clear_unsupported_details(details: &mut v1::UsageDetails, rules_version: u32)
         price_generation: _,
         provider_id: _,
         trace_id: _,
-        free_attempts,
-        asked_model,
+        free_attempts: _,
+        asked_model: _,
         attempts,
-        marks,
-        waited_ms,
-        waited_for,
+        marks: _,
+        waited_ms: _,
+        waited_for: _,
     } = details;
-    for v1::UsageItem { name: _, quantity: _, price: _ } in tokens.iter().chain(&*fees) {}
-    for v1::UsageFactor { name: _, percent: _ } in &*factors {}
-    for v1::UsageAttempt { upstream: _, model: _, outcome: _, status: _, duration_ms: _ } in &*attempts {}
-    if rules_version < WAIT_CAUSES {
-        waited_for.clear();
-    }
-    if rules_version < WAIT_TIMES {
-        *waited_ms = 0;
-    }
-    if rules_version < TRAILS {
-        asked_model.clear();
-        attempts.clear();
-        marks.clear();
-    }
-    if rules_version < FREE_ATTEMPTS {
-        *free_attempts = 0;
-    }
-}
+    for v1::UsageItem { name: _, quantity: _, price: _ } in tokens.iter().chain(fees) {}
+    for v1::UsageFactor { name: _, percent: _ } in factors {}
+    for v1::UsageAttempt { upstream: _, model: _, outcome: _, status: _, duration_ms: _ } in attempts {}
+};

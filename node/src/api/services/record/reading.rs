@@ -4,9 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::ids::{TenantId, UserId};
-use holdfast_ledger::rules::RECORD_NEED;
 use holdfast_proto::json::instant;
 use holdfast_proto::usage::{Selector, is, kind_name};
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
@@ -212,19 +210,6 @@ fn add_times_of_gap(
 }
 
 impl Context {
-    /// Whether the active rules have the record. An empty book has no rules yet, and an empty record.
-    pub(in crate::api) fn is_recording(&self) -> bool {
-        self.replica().rules_version() >= RECORD_NEED.rules_version || self.replica().revision() == 0
-    }
-
-    pub(super) fn check_recording(&self) -> Result<(), Failure> {
-        if self.is_recording() {
-            return Ok(());
-        }
-        let in_force = self.replica().rules_version();
-        Err(Failure::from(&Refusal::NeedsRules { need: RECORD_NEED.clone(), in_force }))
-    }
-
     /// Runs `read` on a thread that may block, when its turn comes. The read counts against the share of `tenant`.
     pub(super) async fn read_record<T: Send + 'static>(
         self: &Arc<Self>,

@@ -34,7 +34,6 @@ pub(super) async fn propose(
     let at = deadline::for_call(request.metadata(), cx.bounds.deadline)?;
     let id: ReservationId = fields::parse_name("booking", &request.get_ref().booking)?;
     cx.wait_for_read_point(false, at).await?;
-    cx.check_recording()?;
     if cx.replica().read(|book| book.shard(ShardId(id.0)).is_some_and(may_be_corrected)) {
         let message = format!(
             "the usage of this shard is not final; state it with `holdfast shard close {id} --actual tokens=AMOUNT --reason TEXT`"

@@ -15,7 +15,7 @@ use holdfast_ledger::command::{
     EntryHeader, Freeze, PublishPlan, Release, Request, Reserve, Sender, Settle, Start,
 };
 use holdfast_ledger::record::FreezeScope;
-use holdfast_ledger::rules::MODEL_NAMES;
+use holdfast_ledger::rules::RULES_FLOOR;
 use holdfast_ledger::{Amounts, OtherNames, Plan, ReservationId, Unit};
 
 use super::*;
@@ -122,7 +122,7 @@ impl Leader {
             term: 1,
             stamp_ms: self.now_ms,
             epoch_bounds: Vec::new(),
-            rules_version: Some(MODEL_NAMES),
+            rules_version: Some(RULES_FLOOR),
         };
         let commands = std::slice::from_ref(command);
         let mut answers = self.book.apply_entry(&header, commands);

@@ -238,7 +238,7 @@ prices:
 
 #[test]
 fn only_the_exact_name_has_a_final_price() {
-    let policy = Policy::from_plan_text(EXTENDED, true);
+    let policy = Policy::from_plan_text(EXTENDED);
     let used =
         Metered { tokens: TokenClasses { input: 10, ..TokenClasses::default() }, ..Metered::default() };
     for (requested, micros) in
@@ -250,7 +250,7 @@ fn only_the_exact_name_has_a_final_price() {
 
 #[test]
 fn a_final_entry_is_no_twin_and_another_maximum_makes_no_difference() {
-    let policy = Policy::from_plan_text(EXTENDED, true);
+    let policy = Policy::from_plan_text(EXTENDED);
     for (name, listed, output_max) in [
         ("big-2026-01-01", "big", Some(50)),
         ("big-2026-02-02", "big-2026-02-02", None),

@@ -4,15 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_proto::ledger::limits::NAME_BYTES_MAX;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Traffic;
-use crate::admission::engine::limits::{
-    END_DEADLINE, TRAFFIC_LAST_TIMEOUT, TRAFFIC_REPORT_ROWS, TRAFFIC_UNSUPPORTED_PAUSE,
-};
+use crate::admission::engine::limits::{END_DEADLINE, TRAFFIC_LAST_TIMEOUT, TRAFFIC_REPORT_ROWS};
 use crate::admission::engine::link::ledger_breaker::LedgerBreaker;
-use crate::{CallError, Client, ErrorReason, v1};
+use crate::{CallError, Client, v1};
 
 /// Reports in every round until `stop` is cancelled, then once more. `gateway`: the name of this gateway.
 pub async fn report(
@@ -53,15 +51,13 @@ struct Reporter {
     pending: Option<v1::ReportTrafficRequest>,
     /// An outage that has ended, for the next report.
     outage: Option<v1::OutageReport>,
-    /// When to send the next report. Set if the active rules version does not have reports.
-    unsupported_until: Option<Instant>,
 }
 
 impl Reporter {
     fn new(gateway: &str) -> Self {
         let start = format!("/{:016x}", rand::random::<u64>());
         let reporter = gateway.chars().take(NAME_BYTES_MAX - start.len()).chain(start.chars()).collect();
-        Reporter { reporter, last: 0, pending: None, outage: None, unsupported_until: None }
+        Reporter { reporter, last: 0, pending: None, outage: None }
     }
 
     /// Sends all sums, unless the ledger does not answer.
@@ -73,27 +69,22 @@ impl Reporter {
         self.outage = self.outage.or_else(|| traffic.outages.take_ended(breaker));
         loop {
             let is_repeated = self.pending.is_some();
-            let Some(report) = self.next(traffic, Instant::now()) else { return };
-            let is_full = count_rows(&report) >= TRAFFIC_REPORT_ROWS;
+            let Some(report) = self.next(traffic) else { return };
+            let is_full = report.named.len() >= TRAFFIC_REPORT_ROWS;
             let answer = client.report_traffic(report).await;
             let has_more = is_repeated || is_full;
-            if !self.handle_answer(answer, Instant::now()) || !has_more {
+            if !self.handle_answer(answer) || !has_more {
                 return;
             }
         }
     }
 
     /// The report to send now. `None` if there is nothing to report.
-    fn next(&mut self, traffic: &Traffic, now: Instant) -> Option<v1::ReportTrafficRequest> {
-        if self.unsupported_until.is_some_and(|until| now < until) {
-            // A later report would add these requests to a wrong hour.
-            traffic.clear();
-            return None;
-        }
+    fn next(&mut self, traffic: &Traffic) -> Option<v1::ReportTrafficRequest> {
         if self.pending.is_none() {
             let report = traffic.take(TRAFFIC_REPORT_ROWS);
             let outage = self.outage.take();
-            if count_rows(&report) == 0 && outage.is_none() {
+            if report.named.is_empty() && outage.is_none() {
                 return None;
             }
             self.last += 1;
@@ -105,15 +96,9 @@ impl Reporter {
     }
 
     /// Handles the answer to the pending report. Returns false if the same report must be sent again.
-    fn handle_answer(&mut self, answer: Result<(), CallError>, now: Instant) -> bool {
+    fn handle_answer(&mut self, answer: Result<(), CallError>) -> bool {
         match answer.map_err(CallError::without_access) {
-            Ok(()) => self.unsupported_until = None,
-            Err(error) if error.reason() == Some(ErrorReason::Unsupported) => {
-                if self.unsupported_until.is_none() {
-                    tracing::info!(%error, "the ledger does not take traffic reports yet: /api/usage shows no models and refusals");
-                }
-                self.unsupported_until = Some(now + TRAFFIC_UNSUPPORTED_PAUSE);
-            }
+            Ok(()) => {}
             Err(error @ (CallError::Rejected(_) | CallError::Invalid(_))) => {
                 tracing::warn!(%error, "the ledger refused a traffic report; its requests are missing in /api/usage");
             }
@@ -127,29 +112,25 @@ impl Reporter {
     }
 }
 
-fn count_rows(report: &v1::ReportTrafficRequest) -> usize {
-    report.answered.len() + report.refused.len() + report.named.len()
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use holdfast_proto::ledger::ids::GatewayName;
-    use holdfast_proto::ledger::plan::TokenClasses;
 
+    use super::super::tests::request;
     use super::*;
-    use crate::{Failure, Unknown};
+    use crate::{ErrorReason, Failure, SentLabels, Unknown};
 
     fn counted(requests: u64) -> Traffic {
         let traffic = Traffic::default();
         for _ in 0..requests {
-            traffic.count_answer(&"acme".parse().unwrap(), Some("large"), TokenClasses::default(), 1);
+            traffic.count_unpriced(&request("acme"), &SentLabels::NONE);
         }
         traffic
     }
 
     fn requests(report: &v1::ReportTrafficRequest) -> u64 {
-        report.answered.iter().map(|row| row.requests).sum()
+        report.named.iter().map(|row| row.requests).sum()
     }
 
     fn lost() -> CallError {
@@ -158,18 +139,18 @@ mod tests {
 
     #[test]
     fn an_unconfirmed_report_goes_again_unchanged() {
-        let (mut reports, now) = (Reporter::new("a"), Instant::now());
+        let mut reports = Reporter::new("a");
         let traffic = counted(3);
-        let first = reports.next(&traffic, now).unwrap();
+        let first = reports.next(&traffic).unwrap();
         assert_eq!((first.sequence, requests(&first)), (1, 3));
-        traffic.count_answer(&"beta".parse().unwrap(), None, TokenClasses::default(), 0);
-        assert!(!reports.handle_answer(Err(lost()), now));
-        assert_eq!(reports.next(&traffic, now).unwrap(), first);
-        assert!(reports.handle_answer(Ok(()), now));
-        let second = reports.next(&traffic, now).unwrap();
+        traffic.count_unpriced(&request("beta"), &SentLabels::NONE);
+        assert!(!reports.handle_answer(Err(lost())));
+        assert_eq!(reports.next(&traffic).unwrap(), first);
+        assert!(reports.handle_answer(Ok(())));
+        let second = reports.next(&traffic).unwrap();
         assert_eq!((&second.gateway, second.sequence, requests(&second)), (&first.gateway, 2, 1));
-        assert!(reports.handle_answer(Ok(()), now));
-        assert_eq!(reports.next(&traffic, now), None);
+        assert!(reports.handle_answer(Ok(())));
+        assert_eq!(reports.next(&traffic), None);
     }
 
     /// Two gateways may have one name by mistake, and a restarted one may have another time.
@@ -184,28 +165,11 @@ mod tests {
 
     #[test]
     fn a_refused_report_does_not_stop_later_ones() {
-        let (mut reports, now) = (Reporter::new("a"), Instant::now());
+        let mut reports = Reporter::new("a");
         let traffic = counted(1);
-        reports.next(&traffic, now).unwrap();
+        reports.next(&traffic).unwrap();
         let refused = CallError::Invalid(Failure::new(ErrorReason::Invalid, "no"));
-        assert!(reports.handle_answer(Err(refused), now));
-        assert_eq!(reports.next(&traffic, now), None);
-    }
-
-    #[test]
-    fn an_old_ledger_is_asked_rarely() {
-        let (mut reports, now) = (Reporter::new("a"), Instant::now());
-        let traffic = counted(1);
-        reports.next(&traffic, now).unwrap();
-        let old = CallError::Invalid(Failure::new(ErrorReason::Unsupported, "needs rules version 5"));
-        assert!(reports.handle_answer(Err(old), now));
-        let acme = "acme".parse().unwrap();
-        traffic.count_answer(&acme, None, TokenClasses::default(), 0);
-        assert_eq!(reports.next(&traffic, now), None);
-        // What was counted meanwhile is not added to a later hour.
-        let later = now + TRAFFIC_UNSUPPORTED_PAUSE;
-        assert_eq!(reports.next(&traffic, later), None);
-        traffic.count_answer(&acme, None, TokenClasses::default(), 0);
-        assert_eq!(requests(&reports.next(&traffic, later).unwrap()), 1);
+        assert!(reports.handle_answer(Err(refused)));
+        assert_eq!(reports.next(&traffic), None);
     }
 }

@@ -14,7 +14,7 @@ import { counted } from "../text/amounts.js";
 import { whoText } from "../text/names.js";
 import { parseAmount, unitName, unitTitle, withUnit } from "../text/units.js";
 
-/** @import { Cluster, EditedPlan, Plan, PlanCheck, PlanDiff, Rates, SharedRate, SubjectAmount } from "../../generated/answers.js" */
+/** @import { EditedPlan, Plan, PlanCheck, PlanDiff, Rates, SharedRate, SubjectAmount } from "../../generated/answers.js" */
 
 /** @typedef {{ tenant: string, user?: string }} Owner */
 
@@ -64,8 +64,6 @@ const UNITS = ["tokens", "requests"];
 /** The routes that call a model. A batch is left out: it reserves all its lines at once, and would never fit. */
 const ROUTES = ["chat.generate", "embeddings", "images", "audio.*", "rerank", "moderations"];
 
-/** The first rules version with `wait_max`. */
-const RULES_VERSION_MIN = 14;
 const WAIT_S_DEFAULT = 30;
 const WAIT_S_MAX = 600;
 
@@ -279,18 +277,6 @@ function askForRates(title, owner, plan, rates, used) {
   ask({ title, content, confirm: "Save rate", act: () => act().catch(ifOvertaken) });
 }
 
-/** Why the cluster cannot take a limit with `wait_max`. If its rules version is not known, the ledger decides. */
-async function oldRulesNote() {
-  /** @type {Cluster} */
-  const { rules_version: version } = await get("cluster");
-  if (version === null || Number(version) >= RULES_VERSION_MIN) return undefined;
-  return callout(
-    "warn",
-    h("b", {}, `Waiting for a rate needs rules version ${RULES_VERSION_MIN}, and this cluster has version ${version}.`),
-    h("span", {}, "Upgrade all nodes and gateways, then run ", h("code", {}, "holdfast upgrade finish"), "."),
-  );
-}
-
 /**
  * @param {string} tenant
  * @param {string} [user] Without one, the rate is the whole tenant's.
@@ -307,8 +293,6 @@ export async function setRate(tenant, user) {
       throw new Problem(503, { detail: "this gateway does not have the newest plan yet" });
     }
     const rates = await Promise.all(UNITS.map((unit) => readRate(plan, owner, unit)));
-    const note = rates.some(({ isInPlan }) => !isInPlan) && (await oldRulesNote());
-    if (note) return tell(title, note);
     /** @type {Rates} */
     const used = await get("rates", owner);
     askForRates(title, owner, plan, rates, used.rates);

@@ -37,6 +37,13 @@ const amountsText = (amounts) =>
     .join(", ");
 
 /** @param {Cluster} cluster */
+function upgradeReminder({ rules_version: active, rules_version_newest: newest }) {
+  if (active == null || newest == null || newest <= active) return null;
+  const advice = `Run “holdfast upgrade finish” to activate rules version ${newest}, when you no longer need to go back.`;
+  return callout("warn", h("b", {}, "The upgrade is not finished."), h("span", {}, advice));
+}
+
+/** @param {Cluster} cluster */
 function health(cluster) {
   const { leader, leader_since, failover, members, notes, rules_version } = cluster;
   const restarted = new Set(findRestarts(cluster).map(({ id }) => id));
@@ -88,6 +95,7 @@ function health(cluster) {
       },
     ]),
     failover && callout("warn", h("b", {}, `Node ${leader} took over`, leader_since && ` ${distance(leader_since)}`, "."), h("span", {}, sentence(failover))),
+    upgradeReminder(cluster),
     notes.map((note) => callout("warn", note)),
     card("Members", rows),
   ];
