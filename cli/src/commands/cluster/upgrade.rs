@@ -127,7 +127,7 @@ fn describe_next_step(status: &v1::UpgradeStatusResponse) -> String {
         () if *rules_version == 0 => {
             format!("The cluster's first command activates version {newest} if all members support it.")
         }
-        () if newest <= rules_version => "There is no newer version.".to_owned(),
+        () if newest <= rules_version => "No node supports a newer version.".to_owned(),
         () if can_finish(status) => format!("`holdfast upgrade finish` activates version {newest}."),
         () => format!(
             "These do not support version {newest} yet: {}. Start them with the newer program, then run `holdfast upgrade finish`.",

@@ -200,17 +200,21 @@ fn a_set_price_also_moves_the_prices_of_options_and_long_prompts() {
 fn an_upgrade_finishes_by_itself_after_a_backup_of_the_old_state() {
     let home = Home::new();
     home.unpack("0.6.0");
-    for _ in 0..2 {
+    let wrong = home.folder.path().join("wrong.toml");
+    std::fs::write(&wrong, "tls = { cert = 'none.pem', key = 'none.key' }").unwrap();
+    assert!(!home.up("sk").arg("--config").arg(wrong).output().unwrap().status.success());
+    assert!(!home.log().contains("the upgrade is finished"), "{}", home.log());
+    let start_and_list_backups = || {
         let _up = home.start(home.up("sk"));
         let status = home.ask(&["upgrade", "status"]).document();
         assert_eq!(status["rules_version"], status["newest"]);
-    }
-    let files =
-        std::fs::read_dir(home.path("")).unwrap().map(|entry| entry.unwrap().path().display().to_string());
-    let [saved] = &Vec::from_iter(files.filter(|file| file.contains("before-upgrade")))[..] else {
-        panic!("exactly one backup is expected")
+        let files = std::fs::read_dir(home.path("")).unwrap();
+        let files = files.map(|entry| entry.unwrap().path().display().to_string());
+        std::collections::BTreeSet::from_iter(files.filter(|file| file.contains("before-upgrade")))
     };
-    let contents = home.ask(&["snapshot", "status", saved]).document();
+    let saved = start_and_list_backups();
+    assert_eq!(start_and_list_backups(), saved);
+    let contents = home.ask(&["snapshot", "status", saved.first().unwrap()]).document();
     assert_eq!(contents["rules_version"], 13, "{contents}");
     assert!(contents["usage_rows"].as_u64() > Some(0), "{contents}");
 }

@@ -147,7 +147,6 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             );
         }
         let (client, kind) = setup::prepare_ledger(&endpoint, &admin_secret, &directory, args.plan).await?;
-        upgrade::finish(&client, &node_config.data_dir, saved).await;
         if spelling::follow_ledger(&client, &directory, node_config.access.lower_case_users).await? {
             must_start_again = true;
             return Ok(());
@@ -160,10 +159,14 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         // The link signs its user in as an admin. Print it only to a terminal, since other output may end up in a log.
         let is_interactive = std::io::stdout().is_terminal() && !settings.output.is_json();
         let link = if is_interactive { new_link(&client, &url).await.ok() } else { None };
-        client.close().await;
         directory.mark_founded().map_err(start_failure)?;
         let _announced = Installation::announce(&directory.path, &endpoint, &url).map_err(start_failure)?;
-        let greeting = || print_welcome(settings, &directory, &endpoint, &url, &provider_names, kind, link);
+        // A start that fails must not finish the upgrade, so that the previous release still runs on this directory.
+        let greeting = async || {
+            upgrade::finish(&client, &node_config.data_dir, saved).await;
+            client.close().await;
+            print_welcome(settings, &directory, &endpoint, &url, &provider_names, kind, link)
+        };
         serve(gateway, GatewayStop::listen(args.stop_with_stdin)?, node_ended.clone().map(drop), greeting)
             .await
     };
@@ -182,7 +185,7 @@ async fn serve(
     gateway: Gateway,
     mut stop: GatewayStop,
     node_ended: impl Future<Output = ()>,
-    greet: impl FnOnce() -> Outcome,
+    greet: impl AsyncFnOnce() -> Outcome,
 ) -> Outcome {
     let manager = ServiceManager::from_environment();
     let (ready_sender, ready) = oneshot::channel();
@@ -190,7 +193,7 @@ async fn serve(
         ready.await.ok();
         manager.notify("READY=1");
         // Keep serving even if the greeting cannot be printed.
-        greet().ok();
+        greet().await.ok();
         tokio::select! {
             _ = stop.wait() => {}
             () = node_ended => {}

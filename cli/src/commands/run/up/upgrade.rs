@@ -24,20 +24,24 @@ pub fn save_old_state(directory: &Directory, data_dir: &Path) -> Outcome<Option<
     if !directory.is_founded() || mark_in(data_dir).exists() {
         return Ok(None);
     }
-    let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%3fZ");
-    let path = directory.path.join(format!("before-upgrade-{time}.backup"));
     tracing::info!("saving the ledger before a possible upgrade");
-    let save = || -> Result<(), Box<dyn std::error::Error>> {
+    let save = || -> Result<PathBuf, Box<dyn std::error::Error>> {
         let partial = NamedTempFile::with_suffix_in(".partial", &directory.path)?;
-        backup::save_stopped(data_dir, partial.path(), &|_, _, _| {})?;
+        let saved = backup::save_stopped(data_dir, partial.path(), &|_, _, _| {})?;
         partial.as_file().sync_all()?;
-        Ok(put_in_place(partial, &directory.path, &path)?)
+        // The name has the time of the last change, which tells the user which release wrote this state.
+        let time =
+            jiff::Timestamp::from_millisecond(saved.last_ms.try_into()?)?.strftime("%Y%m%dT%H%M%S%3fZ");
+        let path = directory.path.join(format!("before-upgrade-{time}.backup"));
+        if !path.exists() {
+            put_in_place(partial, &directory.path, &path)?;
+        }
+        Ok(path)
     };
-    save().map_err(|error| {
+    save().map(Some).map_err(|error| {
         Failure::failed(format!("cannot save the ledger in {} before the upgrade: {error}", data_dir.display()))
             .advise("Nothing was changed. If the disk is full, make room. If the data is damaged, restore a backup (docs/start/one-server.md#backups).")
-    })?;
-    Ok(Some(path))
+    })
 }
 
 /// Activates the newest rules. If that fails, the server runs with the previous ones.
