@@ -58,6 +58,7 @@ class AnthropicQuota:
     @staticmethod
     def measure(turn: Turn) -> float:
         """The turn's part of a minute's quota. The guide's one bucket adds the parts of input and output."""
+        # That bucket cannot fill both quotas at once, so this provider rarely has a reason to refuse.
         return turn.new_tokens / ANTHROPIC_INPUT_TOKENS + turn.answer_tokens / ANTHROPIC_OUTPUT_TOKENS
 
     def admit(self, turn: Turn, now: float) -> float:

@@ -132,6 +132,7 @@ async def run_slots(deployment: Deployment, seconds: int) -> Figures:
     await asyncio.sleep(SLOT_WARM_UP_S + seconds)
     for task in endless:
         task.cancel()
+    # The time from an answer to the next request counts as idle, although the ledger holds the slot for a part of it.
     busy_s = sum(max(0, min(one.at + ANSWER_S, end) - max(one.at, start)) for one in deployment.provider.arrivals if one.is_accepted)
     return deployment.figures(seconds, busy_s / (SLOTS * seconds))
 

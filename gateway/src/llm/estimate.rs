@@ -1,8 +1,8 @@
 //! Estimates how many tokens a request may take.
 //!
 //! The estimate of the prompt depends on its length, that of the completion on the limit that the request names. An estimate
-//! only decides how much is held while the request runs; the charge is what the provider counted. docs/reference/forwarding.md has the
-//! measurements behind these constants.
+//! only decides how much is held while the request runs; the charge is what the provider counted. `size.rs` has the
+//! rates, and the measurements behind them.
 
 use std::sync::LazyLock;
 

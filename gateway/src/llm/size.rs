@@ -9,8 +9,10 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Seq
 use super::json::AbridgedDocument;
 use crate::limits::LIKELY_FILE_TOKENS_MAX;
 
-/// Bytes of text that count as one token. Common tokenizers have more bytes per token, in prose of any script and in code. So
-/// most estimates are higher than the real count.
+/// Bytes of text that count as one token. Common tokenizers have more bytes per token, so most estimates are higher
+/// than the real count. Measured with `bpe-openai` 0.3.2, OpenAI's tokenizers average 3.44 to 4.11 bytes per token for
+/// this repository's English, Rust, JSON and YAML. For two Chinese articles, `o200k_base` averages 3.57, and
+/// `cl100k_base` only 2.89.
 pub(super) const TEXT_BYTES_PER_TOKEN: u64 = 3;
 
 /// Tokens that an image counts as, whatever its size: about those of a picture of one megapixel. A sound or a file counts as more.

@@ -100,7 +100,7 @@ pub const DEGRADED_AFTER_RESERVING: Exception = Exception {
 pub const OPEN_BREAKER: Exception = Exception {
     name: "open_breaker",
     page: "reference/forwarding.md",
-    words: "a circuit breaker puts it last for 10 s, even behind the fallback models",
+    words: "a circuit breaker puts it last for a short time, even behind the fallback models",
 };
 
 pub const SLOW_LINE: Exception = Exception {
@@ -112,7 +112,7 @@ pub const SLOW_LINE: Exception = Exception {
 pub const FEW_PLACES: Exception = Exception {
     name: "few_places",
     page: "reference/waiting.md",
-    words: "a user gets one place for each slot and second of the wait, at least four for each slot",
+    words: "a user gets only a few places for each slot",
 };
 
 pub const WAITS_AGAIN: Exception = Exception {
