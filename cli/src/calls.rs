@@ -219,16 +219,11 @@ pub fn named_actor() -> Outcome<ActorName> {
 
 /// Reads the active plan.
 pub async fn read_active_plan(client: &Client) -> Outcome<Plan> {
-    Ok(read_active_plan_with_document(client).await?.0)
-}
-
-/// Reads the active plan, and the document that it was parsed from.
-pub async fn read_active_plan_with_document(client: &Client) -> Outcome<(Plan, String)> {
     let answer = client.plan(None).await.map_err(|error| failure("reading the plan", error))?;
-    let parsed = holdfast_ledger::plan::ParsedPlan::parse(&answer.document)
+    let plan = Plan::parse(&answer.document)
         .map_err(|_| Failure::failed("this version of the program cannot read the active plan"))?;
-    crate::show::unit_name::remember(parsed.extension().wording.unit_name.clone());
-    Ok((Plan::clone(parsed.plan()), answer.document))
+    crate::show::unit_name::remember(plan.wording.unit_name.clone());
+    Ok(plan)
 }
 
 /// Reads the active plan. `None`: the caller may not read it. That is true of a tenant's members and leads.

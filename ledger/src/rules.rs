@@ -208,7 +208,7 @@ pub(crate) const UNKNOWN_SHARD_USAGE: u32 = 12;
 /// `True` and `False` in a plan may have capitals.
 pub(crate) const CAPITALS: u32 = 12;
 
-/// The plan key `wait_max`. It is the first key of a plan's extension.
+/// The plan key `wait_max`.
 pub(crate) const WAITING: u32 = 14;
 
 /// Limits of upstreams, and the option `full_rate` of a reserve.

@@ -1,7 +1,7 @@
 //! Quantities, factors and tables of a price, and lists of allowed models.
 
 use holdfast_ledger::Labels;
-use holdfast_ledger::plan::{Metered, Plan, PlanExtension, Price, TokenClasses};
+use holdfast_ledger::plan::{Metered, Plan, Price, TokenClasses};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -149,7 +149,7 @@ fn input_max_needs_rules_version_11_and_costs_nothing() {
     assert!(before.diff(&after)[0].to_string().ends_with(", input_max 200000"));
     assert_eq!(after.needs.0.unwrap().rules_version, 11);
     let [without, with] = keys.map(price);
-    assert_eq!((without.input_max(), with.input_max()), (None, Some(200_000)));
+    assert_eq!((without.input_max, with.input_max), (None, Some(200_000)));
     assert_eq!(with.bill(&Metered::default()), without.bill(&Metered::default()));
 }
 
@@ -184,8 +184,7 @@ fn final_and_output_max_need_rules_version_15_and_show_in_a_difference() {
     for (key, ending) in [("final: true", ", final"), ("output_max: 64_000", ", output_max 64000")] {
         let document = format!("{HEAD}prices: {{ models: {{ m: {{ input: 1, output: 1, {key} }} }} }}\n");
         let after = Plan::parse(&document).unwrap();
-        let extension = PlanExtension::read(&after, &document);
-        let changes = before.diff_extended(&PlanExtension::default(), &after, &extension);
+        let changes = before.diff(&after);
         assert!(changes[0].to_string().ends_with(ending), "{changes:?}");
         assert_eq!(after.needs.0.unwrap().rules_version, 15, "{key}");
     }
@@ -219,7 +218,7 @@ fn a_later_price_keeps_what_it_leaves_out_in_proportion() {
     ] {
         let price = &book.at(unix_ms).models["m"];
         assert_eq!(
-            (usages.each_ref().map(|used| price.bill(used).cost()), price.input_max()),
+            (usages.each_ref().map(|used| price.bill(used).cost()), price.input_max),
             (wanted, Some(9))
         );
     }

@@ -158,7 +158,7 @@ fn read_rates(price: &plan::Price, base: &plan::Price) -> Rates {
     };
     let mut rates = own.clone();
     rates.retain(|class, amount| *amount != derive(class));
-    rates.extend(price.rates().map(|(name, rate)| read_quantity(name, rate)));
+    rates.extend(price.quantities.iter().map(|(name, rate)| read_quantity(name, *rate)));
     rates
 }
 

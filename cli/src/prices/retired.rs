@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::admission::engine::policy::{ModelSettings, PriceList, PriceSource, resolve};
+use holdfast_client::admission::engine::policy::{ModelSettings, PriceSource, resolve};
 use holdfast_ledger::plan::PriceBook;
 
 use super::{Model, Reader, read};
@@ -19,7 +19,7 @@ pub fn add_retired_models(models: &mut BTreeMap<String, Model>, book: &PriceBook
     let mut own_reader = Reader::new(reader.rate, reader.choice.clone());
     for model in read(RETIRED, &mut own_reader).unwrap_or_default() {
         let has_maker = models.values().any(|listed| listed.provider == model.provider);
-        let resolved = resolve(&PriceList::from_book(book), &ModelSettings::default(), &model.name);
+        let resolved = resolve(book, &ModelSettings::default(), &model.name);
         let price_sum = model.price.rank().into_iter().fold(0, u64::saturating_add);
         if has_maker && resolved.source == PriceSource::Pattern && resolved.price_sum() < price_sum {
             models.entry(model.name.clone()).or_insert(model);

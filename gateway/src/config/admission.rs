@@ -75,7 +75,7 @@ fn find_biller(upstream: &Upstream) -> Biller {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_client::admission::engine::policy::{PriceList, resolve};
+    use holdfast_client::admission::engine::policy::resolve;
     use holdfast_proto::ledger::Plan;
 
     use super::*;
@@ -99,7 +99,7 @@ prices:
     fn has_price(upstreams: &[Upstream], model: &str) -> bool {
         let book = Plan::parse(PLAN).expect("the plan is valid").prices.expect("the plan has prices");
         let config = GatewayConfig { upstreams: upstreams.to_vec(), ..GatewayConfig::default() };
-        resolve(&PriceList::from_book(&book), &config.model_settings(), model).price.is_some()
+        resolve(&book, &config.model_settings(), model).price.is_some()
     }
 
     #[test]

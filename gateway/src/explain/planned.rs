@@ -63,8 +63,8 @@ impl Trial<'_> {
         upstream: Option<&str>,
     ) -> Vec<v1::UpstreamAttempt> {
         let Some(model) = &request.model else { return Vec::new() };
-        let limits = self.policy.extension().limits.values();
-        let planned = limits.flat_map(|limit| &limit.upstreams).map(String::as_str);
+        let planned =
+            self.policy.plan().limits.iter().flat_map(|limit| limit.upstreams()).map(String::as_str);
         let upstreams: BTreeSet<&str> = upstream.map_or_else(|| planned.collect(), |named| [named].into());
         let forecast =
             forecast_first_turn(request, self.prompt_tokens, Some(Requests::default().completion_tokens));

@@ -15,7 +15,8 @@ use crate::llm::{Estimate, PromptTraits};
 #[derive(Clone, Copy)]
 pub(crate) struct TokenForecast {
     likely: TokenClasses,
-    /// The whole estimate, with an allowance for a stored conversation.
+    /// The whole estimate, with an allowance for a stored conversation. It counts each token once, so a job can still
+    /// cause debt if `counts` weighs its answers several times.
     whole: TokenClasses,
     /// The maximum of the completions. 0 if the body has none.
     max_tokens: u64,
@@ -93,11 +94,7 @@ impl TokenForecast {
 
 /// The `counts` of a request's rates. `None` if it has no rates.
 pub(crate) fn find_rate_weights(policy: &Policy, request: &NamedRequest) -> Option<Vec<TokenWeights>> {
-    let limits = &policy.extension().limits;
-    let mut weights = Vec::new();
-    for rate in policy.rates_for(request) {
-        weights.push(limits.get(&rate.id).map(|extension| extension.counts).unwrap_or_default());
-    }
+    let weights = Vec::from_iter(policy.rates_for(request).map(|rate| rate.counts));
     (!weights.is_empty()).then_some(weights)
 }
 

@@ -32,29 +32,24 @@ impl QuotaTarget<'_> {
     fn find_counted_model(self, policy: &Policy) -> String {
         let fits_all_limits = |listed: &String| {
             let mut matching_limits =
-                policy.extension().upstream_limits(policy.plan(), self.upstream, Some(self.model));
-            matching_limits.all(|(limit, _)| limit.matches.takes_model(listed))
+                policy.plan().upstream_limits(self.upstream, Some(self.model), OtherNames::none());
+            matching_limits.all(|limit| limit.matches.takes_model(listed))
         };
         policy.listed_name(self.model).filter(fits_all_limits).unwrap_or_else(|| self.model.to_owned())
     }
 
     pub(crate) fn list_limits(self, policy: &Policy) -> Vec<QuotaLimit> {
-        if policy.extension().limits.is_empty() {
+        if !policy.plan().has_upstream_limits() {
             return Vec::new();
         }
         let model = self.find_counted_model(policy);
         let other_names = policy.list_other_names(&model, &[self.model]);
-        let limits = policy.extension().upstream_limits_named(
-            policy.plan(),
-            self.upstream,
-            Some(&model),
-            &other_names,
-        );
+        let limits = policy.plan().upstream_limits(self.upstream, Some(&model), &other_names);
         limits
-            .map(|(limit, settings)| QuotaLimit {
-                weights: (limit.unit == Unit::Tokens).then_some(settings.counts),
+            .map(|limit| QuotaLimit {
+                weights: (limit.unit == Unit::Tokens).then_some(limit.counts),
                 amount_per_minute: compute_amount_per_minute(&limit.rule),
-                has_line: policy.wait_max_ms(&limit.id).is_some(),
+                has_line: limit.wait_max_ms().is_some(),
                 counts_slots: limit.unit == Unit::Slots,
             })
             .collect()

@@ -31,7 +31,7 @@ pub(super) fn read_waiter(
     incoming: &IncomingRequest,
 ) -> Result<Option<AdmissionWaiter>, ErrorAnswer> {
     let policy = &incoming.policy;
-    let longest_ms = policy.plan().limits.iter().filter_map(|limit| policy.wait_max_ms(&limit.id)).max();
+    let longest_ms = policy.plan().limits.iter().filter_map(|limit| limit.wait_max_ms()).max();
     let Some(longest_ms) = longest_ms else { return Ok(None) };
     // A cancel must not wait for the work that it would end.
     if is_cancel(services, &incoming.head) {

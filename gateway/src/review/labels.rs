@@ -99,6 +99,7 @@ impl Review {
         }
         let applies_without_label = |other: &&Limit| {
             other.unit == limit.unit
+                && !other.is_upstream_limit()
                 && !other
                     .labels
                     .iter()

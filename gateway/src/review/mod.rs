@@ -31,7 +31,7 @@ mod upstreams;
 use std::collections::BTreeMap;
 
 use holdfast_proto::ledger::Unit;
-use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError, PlanExtension, pattern_matches};
+use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError, pattern_matches};
 use holdfast_yaml::{Limits, Node, read_strict};
 
 pub use budgets::{about_new_key, above_a_wider_budget};
@@ -92,8 +92,8 @@ fn has_second_colon(line: &str) -> bool {
 }
 
 /// Whether a plan limits something else than models: it names its own unit, and has no prices.
-pub fn is_for_ordinary_api(plan: &Plan, extension: &PlanExtension) -> bool {
-    extension.wording.unit_name.is_some() && plan.prices.is_none()
+pub fn is_for_ordinary_api(plan: &Plan) -> bool {
+    plan.wording.unit_name.is_some() && plan.prices.is_none()
 }
 
 /// A valid plan with the lines of its document.
@@ -101,18 +101,13 @@ pub fn is_for_ordinary_api(plan: &Plan, extension: &PlanExtension) -> bool {
 pub struct Review {
     root: Node,
     plan: Plan,
-    extension: PlanExtension,
 }
 
 impl Review {
     /// `None`: the document is not a valid plan.
     pub fn of(document: &str) -> Option<Review> {
         let plan = Plan::parse(document).ok()?;
-        Some(Review {
-            root: read_strict(document, Limits::NONE).ok()?,
-            extension: PlanExtension::read(&plan, document),
-            plan,
-        })
+        Some(Review { root: read_strict(document, Limits::NONE).ok()?, plan })
     }
 
     /// Routes that can never admit a request, because earlier ones take all that they match.
@@ -200,7 +195,7 @@ impl Review {
              To take them, write `match: {{ route: \"{name}.*\" }}`",
             other.name.as_str()
         );
-        (!is_for_ordinary_api(&self.plan, &self.extension)).then(|| self.make_route_error(at, &[], problem))
+        (!is_for_ordinary_api(&self.plan)).then(|| self.make_route_error(at, &[], problem))
     }
 
     fn check_estimator(&self, at: usize) -> Option<PlanError> {
@@ -218,7 +213,7 @@ impl Review {
     }
 
     fn check_batch_blocking(&self, limit: &Limit) -> Option<PlanError> {
-        if is_for_ordinary_api(&self.plan, &self.extension) {
+        if is_for_ordinary_api(&self.plan) {
             return None;
         }
         let counts = |route| {
@@ -246,9 +241,10 @@ impl Review {
         let routes = &self.plan.routes;
         let within: Vec<&Match> =
             [&routes[at].matches].into_iter().chain(limit.map(|limit| &limit.matches)).collect();
-        requests::examples(&within, apart)
-            .take(requests::EXAMPLES_MAX)
-            .filter(move |example| !routes[..at].iter().any(|earlier| example.fits(&earlier.matches)))
+        let counts_requests = limit.is_none_or(|limit| !limit.is_upstream_limit());
+        requests::examples(&within, apart).take(requests::EXAMPLES_MAX).filter(move |example| {
+            counts_requests && !routes[..at].iter().any(|earlier| example.fits(&earlier.matches))
+        })
     }
 
     fn make_route_error(&self, at: usize, keys: &[&str], problem: String) -> PlanError {

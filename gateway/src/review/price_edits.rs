@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::admission::engine::policy::{PriceList, find_plain_entry, strip_date};
+use holdfast_client::admission::engine::policy::{find_plain_entry, strip_date};
 use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::plan::{CLASSES, Plan, PlanError, Price, UtcTime};
 use holdfast_proto::money::short_decimal;
@@ -173,10 +173,11 @@ impl Review {
         let Some((old, new)) = before.prices.as_ref().zip(self.plan.prices.as_ref()) else {
             return Vec::new();
         };
-        let list = PriceList::new(new, &self.extension);
-        let is_edited = |key: &str| old.models.get(key) != new.models.get(key);
+        let is_edited = |key: &str| {
+            old.models.get(key).zip(new.models.get(key)).is_none_or(|(old, new)| !old.charges_as(new))
+        };
         let mut left_behind: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for key in new.models.keys().filter(|key| !is_edited(key) && find_plain_entry(&list, key).is_none()) {
+        for key in new.models.keys().filter(|key| !is_edited(key) && find_plain_entry(new, key).is_none()) {
             let plain = strip_date(key.trim_suffix('*'));
             if let Some(plain) = plain.filter(|plain| new.models.contains_key(*plain) && is_edited(plain)) {
                 left_behind.entry(plain).or_default().push(key);

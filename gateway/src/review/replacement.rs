@@ -5,7 +5,7 @@
 use futures_util::future::try_join_all;
 use holdfast_client::{CallError, Client, v1};
 use holdfast_proto::ledger::limits::{PLAN_BYTES_MAX, PLANS_KEPT_MIN};
-use holdfast_proto::ledger::plan::{Limit, ParsedPlan, Period, Plan, PlanError};
+use holdfast_proto::ledger::plan::{Limit, Period, Plan, PlanError};
 use holdfast_proto::words::Word;
 
 use super::freezes::{describe_ended_freezes, may_end_freezes};
@@ -95,24 +95,24 @@ async fn list_problems(client: &Client, next: v1::plan_ref::Plan) -> Result<Repl
     let earlier = load_earlier_plans(client, head.generation, stored.document.len()).await?;
     let document = stored.document;
     let compared = run_blocking(move || {
-        let active = ParsedPlan::parse(&document).ok()?;
-        let next = ParsedPlan::parse(&next).ok()?;
+        let active = Plan::parse(&document).ok()?;
+        let next = Plan::parse(&next).ok()?;
         let mut history = Vec::new();
         for older in earlier {
-            let Ok(parsed) = ParsedPlan::parse(&older.document) else { break };
+            let Ok(parsed) = Plan::parse(&older.document) else { break };
             let newer = std::mem::replace(&mut head, older.head.unwrap_or_default());
             history.push(Publication { head: newer, way_back: active.diff(&parsed) });
         }
         Some((describe_undone(&active.diff(&next), &history), active, next))
     });
     let Some((undone, before, after)) = compared.await else { return Ok(ReplacementWarnings::default()) };
-    let lost = list_ended_lifetimes(before.plan(), after.plan());
-    let mut lifted = describe_new_orphans(client, before.plan(), after.plan()).await?;
-    let mut others = Vec::from_iter(warn_of_plan(client, before.plan(), after.plan()).await);
-    others.extend(gains::warn_of_plan(client, before.plan(), after.plan()).await);
-    if may_end_freezes(before.plan(), after.plan()) {
+    let lost = list_ended_lifetimes(&before, &after);
+    let mut lifted = describe_new_orphans(client, &before, &after).await?;
+    let mut others = Vec::from_iter(warn_of_plan(client, &before, &after).await);
+    others.extend(gains::warn_of_plan(client, &before, &after).await);
+    if may_end_freezes(&before, &after) {
         let freezes = if_there(client.list_freezes(None).await)?.unwrap_or_default();
-        let ended = run_blocking(move || Some(describe_ended_freezes(&freezes, before.plan(), after.plan())));
+        let ended = run_blocking(move || Some(describe_ended_freezes(&freezes, &before, &after)));
         lifted.extend(ended.await.unwrap_or_default());
     }
     Ok(ReplacementWarnings { undone, lifted, lost, others })

@@ -1,6 +1,6 @@
 //! Checks the limits in a plan that weigh tokens: the quotas of providers, and rates.
 
-use holdfast_proto::ledger::plan::{Limit, PlanError, Rule, TokenWeights, pattern_matches};
+use holdfast_proto::ledger::plan::{Limit, PlanError, Rule, pattern_matches};
 use holdfast_proto::ledger::unit::Unit;
 
 use super::Review;
@@ -11,9 +11,9 @@ const BURST_TOKENS_LEAST: u64 = 1_000_000;
 impl Review {
     /// A reservation has one amount for all its quotas or rates, so two of them cannot weigh tokens differently.
     pub(super) fn check_token_weights(&self, limit: &Limit) -> Option<PlanError> {
-        let weights = self.find_weights(limit);
+        let weights = limit.counts;
         let other = self.plan.limits.iter().find(|other| {
-            other.id < limit.id && self.share_amount(limit, other) && self.find_weights(other) != weights
+            other.id < limit.id && self.share_amount(limit, other) && other.counts != weights
         })?;
         let problem = format!(
             "counts tokens differently from {}, so both get the larger amount. Give them the same `counts`",
@@ -27,7 +27,7 @@ impl Review {
     pub(super) fn check_small_burst(&self, limit: &Limit) -> Option<PlanError> {
         let Rule::Bucket { amount, burst, .. } = limit.rule else { return None };
         let least = amount.min(BURST_TOKENS_LEAST);
-        let is_azure = self.list_upstreams(limit).iter().all(|name| name.to_lowercase().contains("azure"));
+        let is_azure = limit.upstreams().iter().all(|name| name.to_lowercase().contains("azure"));
         if limit.unit != Unit::Tokens || burst >= least || is_azure {
             return None;
         }
@@ -38,19 +38,11 @@ impl Review {
         Some(self.make_limit_error(limit, &["bucket", "burst"], problem))
     }
 
-    fn find_weights(&self, limit: &Limit) -> TokenWeights {
-        self.extension.limits.get(&limit.id).map(|extension| extension.counts).unwrap_or_default()
-    }
-
-    fn list_upstreams(&self, limit: &Limit) -> &[String] {
-        self.extension.limits.get(&limit.id).map_or(&[], |extension| extension.upstreams.as_slice())
-    }
-
     /// Whether the gateway computes one amount of tokens for both limits, for some request.
     fn share_amount(&self, one: &Limit, other: &Limit) -> bool {
         let is_token_quota = |limit: &Limit| limit.is_upstream_limit() && limit.unit == Unit::Tokens;
         let have_same_callers = if is_token_quota(one) && is_token_quota(other) {
-            overlap(self.list_upstreams(one), self.list_upstreams(other))
+            overlap(one.upstreams(), other.upstreams())
         } else {
             // The gateway does not know all labels, so they do not keep two rates apart.
             one.is_rate()

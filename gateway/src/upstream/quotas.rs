@@ -58,9 +58,9 @@ fn list_unmatched(policy: &Policy, upstreams: &Upstreams) -> Vec<QuotaPattern> {
         names.any(|name| !name.is_empty() && pattern_matches(pattern, name))
     };
     let mut unmatched = Vec::new();
-    for (limit, extension) in &policy.extension().limits {
-        for pattern in extension.upstreams.iter().filter(|pattern| !has_match(pattern)) {
-            unmatched.push(QuotaPattern { limit: limit.to_string(), pattern: pattern.clone() });
+    for limit in &policy.plan().limits {
+        for pattern in limit.upstreams().iter().filter(|pattern| !has_match(pattern)) {
+            unmatched.push(QuotaPattern { limit: limit.id.to_string(), pattern: pattern.clone() });
         }
     }
     unmatched

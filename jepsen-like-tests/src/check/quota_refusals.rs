@@ -4,7 +4,7 @@
 use holdfast_ledger::Book;
 use holdfast_ledger::capacity::Wait;
 use holdfast_ledger::ids::LimitId;
-use holdfast_ledger::plan::PlanExtension;
+use holdfast_ledger::plan::OtherNames;
 use holdfast_proto::Failure;
 
 use crate::convert::build_sent_command;
@@ -20,10 +20,11 @@ pub(super) fn is_by_quota(book: &Book, refused: &RefusalFacts) -> bool {
 pub(super) fn find_attempt(book: &Book, call: &Call, refused: &RefusalFacts) -> Option<Call> {
     let attempt = if refused.next_attempt { call.to_next_attempt()? } else { call.clone() };
     let id = parse_limit(refused)?;
-    let active = book.plan()?;
-    let extension = PlanExtension::read(&active.plan, &active.document);
-    let is_counted =
-        extension.upstream_limits(&active.plan, attempt.upstream()?, None).any(|(limit, _)| limit.id == id);
+    let is_counted = book
+        .plan()?
+        .plan
+        .upstream_limits(attempt.upstream()?, None, OtherNames::none())
+        .any(|limit| limit.id == id);
     is_counted.then_some(attempt)
 }
 

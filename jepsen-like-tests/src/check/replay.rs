@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::command::Command;
-use holdfast_ledger::plan::PlanExtension;
 use holdfast_ledger::{Book, ReservationId};
 use holdfast_proto::Failure;
 
@@ -173,9 +172,11 @@ impl Replay<'_> {
 
     fn has_line(&self, refused: &RefusalFacts) -> bool {
         let limit = refused.limit.as_ref().and_then(|limit| limit.parse().ok());
-        self.replayed.book.plan().zip(limit).is_some_and(|(active, limit)| {
-            PlanExtension::read(&active.plan, &active.document).wait_max_ms(&active.plan, &limit).is_some()
-        })
+        self.replayed
+            .book
+            .plan()
+            .zip(limit)
+            .is_some_and(|(active, limit)| active.plan.wait_max_ms(&limit).is_some())
     }
 
     /// Checks an answer whose revision belongs to another command: a read, or a refusal from applied state. `at_end`: the revision

@@ -9,12 +9,13 @@ use crate::command::PublishPlan;
 use crate::event::EventKind;
 use crate::exact::Exact;
 use crate::ids::ActorName;
-use crate::plan::{ParsedPlan, PlanExtension};
+use crate::plan::Plan;
 use crate::query::{PublishedPlan, RolledBack};
 
 /// The content of a new generation.
 pub(super) struct NewGeneration {
-    pub(super) parsed: ParsedPlan,
+    pub(super) document: Arc<str>,
+    pub(super) plan: Arc<Plan>,
     pub(super) actor: ActorName,
     pub(super) forced: bool,
     pub(super) roll_back: Option<RolledBack>,
@@ -23,8 +24,7 @@ pub(super) struct NewGeneration {
 impl Book {
     pub(super) fn apply_publish_plan(&mut self, publish: &PublishPlan) -> Result<Answer, Refusal> {
         let generation = self.header.generation;
-        let parsed = self.complete_plan(publish);
-        if self.generations.plan().is_some_and(|active| active.to_parsed().has_same_meaning(&parsed)) {
+        if self.plan().is_some_and(|active| active.plan == publish.plan) {
             return Ok(Answer::Published { generation, changed: false });
         }
         self.check_generation(publish.expected_generation)?;
@@ -36,20 +36,8 @@ impl Book {
         if forced && !allowed {
             return Err(Refusal::Destructive { losses });
         }
-        let actor = publish.actor.clone();
-        Ok(self.activate_plan(NewGeneration { parsed, actor, forced, roll_back: None }))
-    }
-
-    /// Adds the extension to a command's plan. Reads the document again, unless the command was made from an offered plan.
-    fn complete_plan(&self, publish: &PublishPlan) -> ParsedPlan {
-        let offered = self.entry.offered_plans.iter().find(|offered| {
-            Arc::ptr_eq(&offered.plan, &publish.plan) && Arc::ptr_eq(&offered.document, &publish.document)
-        });
-        offered.cloned().unwrap_or_else(|| ParsedPlan {
-            document: Arc::clone(&publish.document),
-            plan: Arc::clone(&publish.plan),
-            extension: Arc::new(PlanExtension::read(&publish.plan, &publish.document)),
-        })
+        let PublishPlan { document, plan, actor, .. } = publish.clone();
+        Ok(self.activate_plan(NewGeneration { document, plan, actor, forced, roll_back: None }))
     }
 
     /// Refuses a command that expects another generation than the active one.
@@ -70,15 +58,14 @@ impl Book {
 
     /// Activates a plan as the next generation.
     pub(super) fn activate_plan(&mut self, successor: NewGeneration) -> Answer {
-        let NewGeneration { parsed, actor, forced, roll_back } = successor;
-        let ParsedPlan { document, plan, extension } = parsed;
+        let NewGeneration { document, plan, actor, forced, roll_back } = successor;
         let generation = self.begin_next_generation();
         self.trim_shadows(&plan);
         let published_at_ms = self.header.clock_ms;
         let published =
             PublishedPlan { generation, document, plan, published_at_ms, actor: actor.clone(), roll_back };
         self.small_sum = self.small_sum.wrapping_add(hash_plan(&published));
-        self.generations.push_plan(published, extension);
+        self.generations.push_plan(published);
         self.push_event(EventKind::PlanPublished { generation, forced, actor: actor.clone() });
         if let Some(RolledBack { restored, first }) = roll_back {
             self.push_event(EventKind::RolledBack { generation, restored, first, actor });

@@ -6,7 +6,7 @@ use crate::apply::publish_plan::NewGeneration;
 use crate::apply::request_checks::no_plan_refusal;
 use crate::book::Book;
 use crate::command::RollBack;
-use crate::query::RolledBack;
+use crate::query::{PublishedPlan, RolledBack};
 
 impl Book {
     /// Reservations from the rolled-back generations settle on the accounts that hold them. So a roll-back never has to be
@@ -21,8 +21,8 @@ impl Book {
                 format!("the plan of generation {} is not kept", roll_back.to),
             ));
         };
-        let parsed = target.to_parsed();
-        if active.to_parsed().has_same_meaning(&parsed) {
+        let PublishedPlan { document, plan, .. } = target.published.clone();
+        if active.published.plan == plan {
             return Ok(Answer::Published { generation, changed: false });
         }
         self.check_generation(roll_back.expected_generation)?;
@@ -30,13 +30,13 @@ impl Book {
         let restored = target.published.generation;
         let after = self.plans().find(|plan| plan.generation > restored);
         let first = after.map_or(generation, |plan| plan.generation);
-        let losses = self.losses_of_publish(&parsed.plan);
+        let losses = self.losses_of_publish(&plan);
         if losses.iter().any(|loss| !loss.change.is_forceable()) {
             return Err(Refusal::Destructive { losses });
         }
         let forced = !losses.is_empty();
         let actor = roll_back.actor.clone();
         let roll_back = Some(RolledBack { restored, first });
-        Ok(self.activate_plan(NewGeneration { parsed, actor, forced, roll_back }))
+        Ok(self.activate_plan(NewGeneration { document, plan, actor, forced, roll_back }))
     }
 }

@@ -75,7 +75,7 @@ use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantI
 use crate::labels::{Labels, LiveValue};
 use crate::limits::ID_WINDOW_MS;
 use crate::member::RetiredMember;
-use crate::plan::{Calendar, ParsedPlan, Wording};
+use crate::plan::{Calendar, Wording};
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{ClosedAccount, Freeze, FreezeScope, Header, Lineage, Tombstone};
 use crate::registry::{EntryKey, EntryRow};
@@ -229,12 +229,6 @@ impl Book {
         Self::default()
     }
 
-    /// Hands over the plans that the next entry publishes, so that applying it parses nothing. This only saves time: the
-    /// book and the answers are the same without it.
-    pub fn offer_plans(&mut self, plans: Vec<ParsedPlan>) {
-        self.entry.offered_plans = plans;
-    }
-
     /// Begins a log entry: advances the clock, stores new epoch bounds and does a bounded amount of due timer work.
     pub fn begin_entry(&mut self, header: &EntryHeader) {
         self.entry.position = 0;
@@ -282,7 +276,6 @@ impl Book {
     pub fn end_entry(&mut self) {
         self.do_extra_timer_work();
         self.derived.templates.clear();
-        self.entry.offered_plans.clear();
         let bytes = &mut self.entry.bytes;
         self.lineages.hash_dirty(bytes);
         self.closed.hash_dirty(bytes);
@@ -380,14 +373,9 @@ impl Book {
         self.generations.plan().map(|plan| &plan.published)
     }
 
-    /// The later keys of the active plan.
-    pub fn plan_extension(&self) -> Option<&Arc<crate::plan::PlanExtension>> {
-        self.generations.plan().map(|plan| &plan.extension)
-    }
-
     /// The active plan's words for messages.
     pub fn wording(&self) -> &Wording {
-        self.generations.plan().map_or(const { &Wording::USUAL }, |plan| &plan.extension.wording)
+        self.plan().map_or(const { &Wording::USUAL }, |active| &active.plan.wording)
     }
 
     /// The tier of the active plan that a tenant is in.
@@ -401,11 +389,6 @@ impl Book {
     /// The plan that was active at a generation, if it is still kept.
     pub fn plan_at(&self, generation: u64) -> Option<&PublishedPlan> {
         self.generations.plan_at(generation).map(|plan| &plan.published)
-    }
-
-    /// As [`Book::plan_at`], with all that the document means.
-    pub fn parsed_plan_at(&self, generation: u64) -> Option<ParsedPlan> {
-        self.generations.plan_at(generation).map(|plan| plan.to_parsed())
     }
 
     /// The plans that are still kept, oldest first.

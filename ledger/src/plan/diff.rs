@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::bill::write_conditions;
-use super::price::INPUT_MAX;
 use crate::exact::Exact;
 use crate::ids::{Quoted, is_within_id};
 use crate::plan::{
-    Audience, Ceilings, Label, LabelSource, Ladder, Limit, LimitExtension, Match, ModelList, Override,
-    Overrides, Plan, PlanExtension, Price, PriceBook, PriceExtension, Rate, Rewrite, Rollout, RolloutBy,
-    Route, Rule, Shape, TOKENS_PER_PRICE, TenantRecord, TokenWeights, UnknownPrice,
+    Audience, Ceilings, Label, LabelSource, Ladder, Limit, Match, ModelList, Override, Overrides, Plan,
+    Price, PriceBook, Rate, Rewrite, Rollout, RolloutBy, Route, Rule, Shape, TOKENS_PER_PRICE, TenantRecord,
+    TokenWeights, UnknownPrice,
 };
 use crate::unit::Amounts;
 
@@ -46,18 +45,8 @@ type Facts = BTreeMap<String, String>;
 impl Plan {
     /// What `other` changes compared to this plan, sorted by path. Empty exactly if the plans are equal.
     pub fn diff(&self, other: &Plan) -> Vec<Change> {
-        self.diff_extended(&PlanExtension::default(), other, &PlanExtension::default())
-    }
-
-    /// As [`Plan::diff`], for all keys of both documents.
-    pub fn diff_extended(
-        &self,
-        extension: &PlanExtension,
-        other: &Plan,
-        other_extension: &PlanExtension,
-    ) -> Vec<Change> {
-        let before = self.facts(extension, other);
-        let after = other.facts(other_extension, self);
+        let before = self.facts(other);
+        let after = other.facts(self);
         let mut changes = Vec::new();
         for (thing, old) in &before {
             match after.get(thing) {
@@ -76,26 +65,14 @@ impl Plan {
 
     /// The facts of each thing in the plan, by the path of the thing. Leaves out the tenants that are the same in `other`,
     /// since there may be thousands.
-    fn facts(&self, extension: &PlanExtension, other: &Plan) -> BTreeMap<String, Facts> {
+    fn facts(&self, other: &Plan) -> BTreeMap<String, Facts> {
         let mut things = BTreeMap::new();
-        let mut top_level = self.top_level_facts();
-        put(&mut top_level, "unit_name", extension.wording.unit_name.as_ref());
-        put(&mut top_level, "refusal_advice", extension.wording.refusal_advice.as_ref());
         // The empty path stands for the plan itself.
-        things.insert(String::new(), top_level);
-        things.extend(self.prices.iter().map(|prices| ("prices".to_owned(), price_facts(prices, extension))));
+        things.insert(String::new(), self.top_level_facts());
+        things.extend(self.prices.iter().map(|prices| ("prices".to_owned(), price_facts(prices))));
         things
             .extend(self.routes.iter().map(|route| (format!("routes.{:?}", route.name), route_facts(route))));
         things.extend(self.limits.iter().map(|limit| (format!("limits.{}", limit.id), limit_facts(limit))));
-        for (id, LimitExtension { wait_max_ms, upstreams, counts }) in &extension.limits {
-            let facts = things.entry(format!("limits.{id}")).or_default();
-            put(facts, "wait_max", wait_max_ms.map(|ms| format!("{ms} ms")));
-            put(facts, "counts", Some(counts).filter(|counts| **counts != TokenWeights::default()));
-            if !upstreams.is_empty() {
-                facts.remove("match.route");
-                put_patterns(facts, "match.upstream", upstreams);
-            }
-        }
         for (name, list) in &self.allowed_models {
             things.insert(format!("allowed_models.{name}"), model_list_facts(list));
         }
@@ -124,6 +101,8 @@ impl Plan {
     fn top_level_facts(&self) -> Facts {
         let mut facts = Facts::new();
         put(&mut facts, "currency", self.currency.as_ref());
+        put(&mut facts, "unit_name", self.wording.unit_name.as_ref());
+        put(&mut facts, "refusal_advice", self.wording.refusal_advice.as_ref());
         put(&mut facts, "id_window", Some(format!("{} ms", self.id_window_ms)));
         put(&mut facts, "expiring_grace", Some(format!("{} ms", self.expiring_grace_ms)));
         put(&mut facts, "events_kept", Some(format!("{} ms", self.events_kept_ms)));
@@ -292,20 +271,11 @@ fn put_rewrite(facts: &mut Facts, path: &str, rewrite: &Rewrite) {
     put(facts, &format!("{path}.without"), (!without.is_empty()).then(|| without.join(", ")));
 }
 
-fn price_facts(prices: &PriceBook, extension: &PlanExtension) -> Facts {
+fn price_facts(prices: &PriceBook) -> Facts {
     let PriceBook { models, unknown } = prices;
     let mut facts = Facts::new();
     for (model, price) in models {
-        let PriceExtension { is_final, output_max } =
-            extension.prices.get(model).copied().unwrap_or_default();
-        let mut text = write_price(price);
-        if let Some(tokens) = output_max {
-            text.push_str(&format!(", output_max {tokens}"));
-        }
-        if is_final {
-            text.push_str(", final");
-        }
-        facts.insert(format!("models.{}", show_pattern(model)), text);
+        facts.insert(format!("models.{}", show_pattern(model)), write_price(price));
     }
     let unknown = match unknown {
         UnknownPrice::Refuse => "refuse".to_owned(),
@@ -331,9 +301,7 @@ fn write_price(price: &Price) -> String {
         }
     }
     for (name, Rate { per_million, is_fixed }) in &price.quantities {
-        let part = if name == INPUT_MAX {
-            format!(", input_max {per_million}")
-        } else if *is_fixed {
+        let part = if *is_fixed {
             format!(", each of {name} {}", per_million.divided_by(TOKENS_PER_PRICE))
         } else {
             format!(", {name} {per_million}")
@@ -355,6 +323,12 @@ fn write_price(price: &Price) -> String {
     for (from, later) in &price.later {
         text.push_str(&format!(", from {from} ({})", write_price(later)));
     }
+    for (key, tokens) in [("input_max", price.input_max), ("output_max", price.output_max)] {
+        text.extend(tokens.map(|tokens| format!(", {key} {tokens}")));
+    }
+    if price.is_final {
+        text.push_str(", final");
+    }
     text
 }
 
@@ -363,6 +337,7 @@ fn limit_facts(limit: &Limit) -> Facts {
     put(&mut facts, "unit", Some(limit.unit));
     put(&mut facts, "scope", Some(limit.scope_text()));
     put_match(&mut facts, &limit.matches);
+    put_patterns(&mut facts, "match.upstream", limit.upstreams());
     put_audience(&mut facts, &limit.audience);
     match &limit.shape {
         Shape::Bucket { per_ms } => put(&mut facts, "bucket.per", Some(format!("{per_ms} ms"))),
@@ -387,5 +362,7 @@ fn limit_facts(limit: &Limit) -> Facts {
     });
     put(&mut facts, "ladder", Some(ladder.as_deref().unwrap_or("none")));
     put(&mut facts, "overdraft_max", limit.overdraft_max);
+    put(&mut facts, "wait_max", limit.stated_wait_max_ms.map(|ms| format!("{ms} ms")));
+    put(&mut facts, "counts", Some(limit.counts).filter(|counts| *counts != TokenWeights::default()));
     facts
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::matching::pattern_matches;
 use super::other_names::OtherNames;
 use crate::command::Request;
 use crate::ids::{LimitId, RouteName, TenantId, TierId, UserId};
@@ -37,6 +38,11 @@ impl Plan {
     pub fn limit(&self, id: &LimitId) -> Option<&Limit> {
         let at = self.limits.binary_search_by(|limit| limit.id.cmp(id)).ok()?;
         self.limits.get(at)
+    }
+
+    /// How long a request may wait for a limit, ms. `None`: the limit refuses at once, or the plan does not have it.
+    pub fn wait_max_ms(&self, id: &LimitId) -> Option<u64> {
+        self.limit(id)?.wait_max_ms()
     }
 
     /// One route by its name in the plan.
@@ -101,6 +107,24 @@ impl Plan {
         other_names: &'a OtherNames,
     ) -> impl Iterator<Item = &'a Limit> + 'a {
         self.limits.iter().filter(move |limit| limit.applies_to_named(request, other_names))
+    }
+
+    /// Whether any limit describes a provider's quota.
+    pub fn has_upstream_limits(&self) -> bool {
+        self.limits.iter().any(Limit::is_upstream_limit)
+    }
+
+    /// The limits on a provider's model at an upstream, sorted by id. Any name of the model may fit.
+    pub fn upstream_limits<'a>(
+        &'a self,
+        upstream: &'a str,
+        model: Option<&'a str>,
+        other_names: &'a OtherNames,
+    ) -> impl Iterator<Item = &'a Limit> {
+        self.limits.iter().filter(move |limit| {
+            limit.upstreams().iter().any(|pattern| pattern_matches(pattern, upstream))
+                && limit.matches.takes_any_name(model, other_names)
+        })
     }
 
     /// The record that applies to a tenant: the one that a command set, else the plan's own.
@@ -176,7 +200,8 @@ impl Limit {
 
     /// As [`Limit::applies_to`], for a model with other names.
     pub fn applies_to_named(&self, request: &Request, other_names: &OtherNames) -> bool {
-        (self.scope.level != Level::User || request.user.is_some())
+        !self.is_upstream_limit()
+            && (self.scope.level != Level::User || request.user.is_some())
             && self.matches.matches_named(request, other_names)
     }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use crate::ids::LimitId;
 use crate::labels::{MODEL, REGION, ROUTE};
-use crate::plan::{Audience, Calendar, Match, Notify};
+use crate::limits::{BUDGET_WAIT_MS, RATE_PER_MS_MAX};
+use crate::plan::{Audience, Calendar, Match, Notify, TokenWeights};
 use crate::unit::Unit;
 
 /// One rule on one unit at one scope.
@@ -17,7 +18,9 @@ pub struct Limit {
     pub unit: Unit,
     /// Which attributes of a request key it.
     pub scope: Scope,
-    /// Which requests it applies to.
+    /// Whether it counts requests, or attempts at upstreams.
+    pub target: Target,
+    /// Which requests it applies to. For attempts at upstreams, it names only models.
     pub matches: Match,
     /// The labels that key it too, sorted. It applies only to requests that have all of them.
     pub labels: Vec<String>,
@@ -32,9 +35,55 @@ pub struct Limit {
     /// The largest debt of a lineage of this limit. A settlement past it is booked, and freezes the route for the subject.
     /// `None`: the route's `debt_max`.
     pub overdraft_max: Option<u64>,
+    /// The key `wait_max`, ms. [`Limit::wait_max_ms`] also knows the default.
+    pub stated_wait_max_ms: Option<u64>,
+    /// How a provider's quota or a [rate](Limit::is_rate) counts tokens.
+    pub counts: TokenWeights,
+}
+
+/// What a limit is applied to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Target {
+    /// The requests of tenants.
+    #[default]
+    Requests,
+    /// The attempts at the upstreams that fit one of these patterns. The limit describes a provider's quota.
+    Upstreams(Vec<String>),
 }
 
 impl Limit {
+    /// Whether it describes a provider's quota. It then counts attempts at upstreams, and no request of a tenant.
+    pub fn is_upstream_limit(&self) -> bool {
+        matches!(self.target, Target::Upstreams(_))
+    }
+
+    /// The patterns of the upstreams whose quota it describes. Empty for other limits.
+    pub fn upstreams(&self) -> &[String] {
+        match &self.target {
+            Target::Requests => &[],
+            Target::Upstreams(patterns) => patterns,
+        }
+    }
+
+    /// Whether it is a *budget*: a total of tokens or money for a period.
+    pub fn is_budget(&self) -> bool {
+        matches!(self.unit, Unit::Tokens | Unit::Micros) && matches!(self.shape, Shape::Period { .. })
+    }
+
+    /// Whether it is a *rate*: a bucket of tokens whose `per` is at most a minute, and that is no limit of an upstream.
+    pub fn is_rate(&self) -> bool {
+        self.unit == Unit::Tokens && self.shape.is_fast_bucket() && !self.is_upstream_limit()
+    }
+
+    /// How long a request may wait for it, ms. `None`: it refuses at once.
+    pub fn wait_max_ms(&self) -> Option<u64> {
+        match self.stated_wait_max_ms {
+            Some(0) => None,
+            Some(stated_ms) => Some(stated_ms),
+            None => self.is_budget().then_some(BUDGET_WAIT_MS),
+        }
+    }
+
     /// The level that is shown to callers. A limit for groups of tenants counts as global. A tenant limit with labels,
     /// such as one for each API key, counts as the user level.
     pub fn level(&self) -> Level {
@@ -143,6 +192,13 @@ pub enum Shape {
     },
     /// A cap on what is held at the same time.
     Concurrency,
+}
+
+impl Shape {
+    /// Whether it is a bucket whose `per` is short enough for a rate.
+    pub(super) fn is_fast_bucket(&self) -> bool {
+        matches!(self, Shape::Bucket { per_ms } if *per_ms <= RATE_PER_MS_MAX)
+    }
 }
 
 /// The capacity of a limit, and how it is replenished.

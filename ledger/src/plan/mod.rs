@@ -15,7 +15,6 @@ mod ceilings;
 mod diff;
 mod effective;
 mod error;
-mod extension;
 mod gateway;
 mod label;
 mod limit;
@@ -23,11 +22,11 @@ mod matching;
 mod model_list;
 mod other_names;
 mod parse;
-mod parsed;
 mod price;
 mod rollout;
 mod route;
 mod tenant;
+mod token_weights;
 mod utc_time;
 mod wording;
 
@@ -39,19 +38,18 @@ pub use ceilings::Ceilings;
 pub use diff::Change;
 pub(crate) use effective::Origin;
 pub use error::PlanError;
-pub use extension::{LimitExtension, PlanExtension, PriceExtension, TokenWeights};
 pub use gateway::{Degrade, OnUnavailable, Rewrite};
 pub use label::{Audience, LABELS_HEADER, Label, LabelSource};
-pub use limit::{Ladder, Level, Limit, Rule, Scope, Shape};
+pub use limit::{Ladder, Level, Limit, Rule, Scope, Shape, Target};
 pub use matching::{Match, is_pattern, pattern_matches, pattern_of};
 pub use model_list::ModelList;
 pub use other_names::{OtherNames, OtherNamesError};
 pub use parse::{PLAN_SCHEMA, RECORD_SCHEMA, did_you_mean};
-pub use parsed::ParsedPlan;
 pub use price::{CLASSES, Conditions, Price, PriceBook, Rate, TOKENS_PER_PRICE, TokenClasses, UnknownPrice};
 pub use rollout::{Rollout, RolloutBy};
 pub use route::{Emergency, Route};
 pub use tenant::{Override, Overrides, TenantRecord};
+pub use token_weights::TokenWeights;
 pub use utc_time::UtcTime;
 pub use wording::Wording;
 
@@ -60,6 +58,8 @@ pub use wording::Wording;
 pub struct Plan {
     /// ISO 4217 code of the currency that `micros` are millionths of; `None` if no limit counts money.
     pub currency: Option<String>,
+    /// The words for messages.
+    pub wording: Wording,
     /// What models cost; `None`: no price book.
     pub prices: Option<PriceBook>,
     /// The models that callers may use, by the name of the list.

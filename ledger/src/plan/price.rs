@@ -23,10 +23,6 @@ pub const CLASSES: [&str; 8] = [
     "audio_output",
 ];
 
-/// The key under which [`Price::quantities`] stores [`Price::input_max`]. A new field would break programs that
-/// construct a `Price`. The key cannot collide, because no quantity has a space in its name.
-pub(super) const INPUT_MAX: &str = "input max";
-
 /// The values that options of a request must have, by option.
 pub type Conditions = BTreeMap<String, String>;
 
@@ -71,6 +67,12 @@ pub struct Price {
     /// Whole prices that replace this one, by their beginning. They have no later prices of their own. Bills ignore them, so take the
     /// price from [`PriceBook::at`].
     pub later: BTreeMap<UtcTime, Price>,
+    /// The model's maximum of input tokens. Like the next two fields, it is set only in an entry itself, not in the prices within it.
+    pub input_max: Option<u64>,
+    /// The largest maximum of a completion that the model accepts, tokens.
+    pub output_max: Option<u64>,
+    /// Whether a request for exactly this name pays this price, whichever model its response names.
+    pub is_final: bool,
 }
 
 /// How many tokens of each class an operation used, each token in one class.
@@ -158,7 +160,8 @@ impl PriceBook {
             let (mut begun, later): (BTreeMap<_, _>, _) =
                 price.later.clone().into_iter().partition(has_begun);
             if let Some((_, current)) = begun.pop_last() {
-                *price = Arc::new(Price { later, ..current });
+                let Price { input_max, output_max, is_final, .. } = **price;
+                *price = Arc::new(Price { later, input_max, output_max, is_final, ..current });
             }
         }
         book
@@ -193,17 +196,15 @@ impl Price {
             .cost()
     }
 
-    /// The model's maximum of input tokens; `None`: the plan does not say.
-    pub fn input_max(&self) -> Option<u64> {
-        self.quantities.get(INPUT_MAX).map(|entry| entry.per_million)
-    }
-
-    /// The prices of the quantities that are no class of tokens, by name.
-    pub fn rates(&self) -> impl Iterator<Item = (&str, Rate)> {
-        self.quantities
-            .iter()
-            .filter(|(name, _)| *name != INPUT_MAX)
-            .map(|(name, rate)| (name.as_str(), *rate))
+    /// Whether every request costs the same at both prices.
+    pub fn charges_as(&self, other: &Price) -> bool {
+        self.classes() == other.classes()
+            && self.above == other.above
+            && self.service_tiers == other.service_tiers
+            && self.quantities == other.quantities
+            && self.factors == other.factors
+            && self.tables == other.tables
+            && self.later == other.later
     }
 
     /// The prices of tokens in the order of [`CLASSES`].

@@ -5,7 +5,6 @@ use crate::unit::Unit;
 
 /// The keys `unit_name` and `refusal_advice` of a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Wording {
     /// Another name for [`Unit::Tokens`], such as `credits`.
     pub unit_name: Option<String>,

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 
 use bytes::Bytes;
 use holdfast_ledger::plan::Wording;
-use holdfast_ledger::plan::{ParsedPlan, PlanError};
+use holdfast_ledger::plan::{Plan, PlanError};
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Answer, Book, BookSnapshot, Command, Effect, EntryHeader};
 use holdfast_proto::log::{EntryError, decode_entry_with};
@@ -222,7 +222,7 @@ impl Replica {
     ///
     /// # Errors
     /// The problems of the document.
-    pub fn parse_plan(&self, document: &str) -> Result<ParsedPlan, Vec<PlanError>> {
+    pub fn parse_plan(&self, document: &str) -> Result<Arc<Plan>, Vec<PlanError>> {
         self.plans.parse(document)
     }
 
@@ -254,16 +254,13 @@ impl Replica {
         payload: Bytes,
         apply: impl FnOnce(&mut Book, &EntryHeader, &[Command]) -> T,
     ) -> Result<T, EntryError> {
-        let mut plans = Vec::new();
-        let mut parse =
-            |document: &str| self.parse_plan(document).inspect(|parsed| plans.push(parsed.clone()));
+        let mut parse = |document: &str| self.parse_plan(document);
         let (header, mut commands) = decode_entry_with(payload.clone(), index, term, &mut parse)?;
         if self.rules_supported < RULES_VERSION_MAX {
             earlier_release::read_as_earlier_release(self.rules_supported, &header, &mut commands)?;
         }
         let (applied, effects) = {
             let mut book = self.book.write();
-            book.offer_plans(plans);
             let revision_before = book.revision();
             let applied = if self.effects.wants_endings() {
                 apply(&mut book, &header, &commands)

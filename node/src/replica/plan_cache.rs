@@ -2,8 +2,10 @@
 //! applies the entry. So the commands behind that entry wait for no parser. A plan that is missing only costs time.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use holdfast_ledger::plan::{ParsedPlan, PlanError};
+use holdfast_ledger::plan::{Plan, PlanError};
+use holdfast_proto::convert::plans::parse_plan;
 use parking_lot::Mutex;
 
 use crate::limits::{LARGE_COMMAND_BYTES, PLANS_CACHED_MAX};
@@ -11,34 +13,40 @@ use crate::limits::{LARGE_COMMAND_BYTES, PLANS_CACHED_MAX};
 #[derive(Default)]
 pub(super) struct PlanCache {
     /// The one that was used last comes first. Nothing is parsed or freed under this lock.
-    plans: Mutex<VecDeque<ParsedPlan>>,
+    plans: Mutex<VecDeque<CachedPlan>>,
+}
+
+struct CachedPlan {
+    document: String,
+    plan: Arc<Plan>,
 }
 
 impl PlanCache {
-    pub(super) fn parse(&self, document: &str) -> Result<ParsedPlan, Vec<PlanError>> {
+    pub(super) fn parse(&self, document: &str) -> Result<Arc<Plan>, Vec<PlanError>> {
         if document.len() < LARGE_COMMAND_BYTES {
-            return ParsedPlan::parse(document);
+            return parse_plan(document);
         }
-        if let Some(parsed) = self.find(document) {
-            return Ok(parsed);
+        if let Some(plan) = self.find(document) {
+            return Ok(plan);
         }
-        let parsed = ParsedPlan::parse(document)?;
-        drop(self.insert(parsed.clone()));
-        Ok(parsed)
+        let plan = parse_plan(document)?;
+        drop(self.insert(CachedPlan { document: document.to_owned(), plan: Arc::clone(&plan) }));
+        Ok(plan)
     }
 
-    fn find(&self, document: &str) -> Option<ParsedPlan> {
+    fn find(&self, document: &str) -> Option<Arc<Plan>> {
         let mut plans = self.plans.lock();
-        let index = plans.iter().position(|parsed| parsed.document() == document)?;
-        let parsed = plans.remove(index)?;
-        plans.push_front(parsed.clone());
-        Some(parsed)
+        let index = plans.iter().position(|cached| cached.document == document)?;
+        let cached = plans.remove(index)?;
+        let plan = Arc::clone(&cached.plan);
+        plans.push_front(cached);
+        Some(plan)
     }
 
     /// Returns the plan that had to make room.
-    fn insert(&self, parsed: ParsedPlan) -> Option<ParsedPlan> {
+    fn insert(&self, cached: CachedPlan) -> Option<CachedPlan> {
         let mut plans = self.plans.lock();
-        plans.push_front(parsed);
+        plans.push_front(cached);
         plans.remove(PLANS_CACHED_MAX)
     }
 }

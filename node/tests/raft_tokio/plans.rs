@@ -2,10 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
-use holdfast_ledger::command::RollBack;
+use holdfast_ledger::command::{PublishPlan, RollBack};
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
-use holdfast_ledger::plan::{ParsedPlan, PlanExtension};
-use holdfast_ledger::{Command, Effect};
+use holdfast_ledger::{Command, Effect, Plan};
 use holdfast_node::raft::RaftSettings;
 use holdfast_node::replica::{EffectSink, NoEffects, Replica};
 use holdfast_node::storage::applied_log::AppliedRecord;
@@ -13,7 +12,6 @@ use holdfast_proto::log::encode_entry;
 
 use crate::harness::{Cluster, mark, put};
 
-/// `wait_max` is a key of the plan's extension.
 const SMALL_PLAN: &str = "schema: admissionBudget.v1
 routes: [{ name: chat }]
 limits:
@@ -29,8 +27,14 @@ fn make_largest_plan() -> String {
     document + &padding
 }
 
-fn make_publish(parsed: ParsedPlan) -> Command {
-    Command::PublishPlan(parsed.into_command(None, false, "ada".parse().unwrap()))
+fn make_publish(document: &str) -> Command {
+    Command::PublishPlan(PublishPlan {
+        expected_generation: None,
+        force: false,
+        document: document.into(),
+        plan: Arc::new(Plan::parse(document).unwrap()),
+        actor: "ada".parse().unwrap(),
+    })
 }
 
 /// For each applied entry: its size, and whether Raft's thread applied it.
@@ -49,7 +53,7 @@ impl EffectSink for ThreadRecorder {
 
 #[tokio::test]
 async fn no_member_applies_the_largest_plan_on_rafts_thread() {
-    let publish = make_publish(ParsedPlan::parse(&make_largest_plan()).unwrap());
+    let publish = make_publish(&make_largest_plan());
     let mut cluster = Cluster::found_with_sinks(RaftSettings::default(), || Box::new(ThreadRecorder)).await;
     put(&cluster.nodes(), &[mark(1)]).await;
     let applied = put(&cluster.nodes(), &[publish]).await;
@@ -70,13 +74,11 @@ fn a_leader_parses_a_plan_once_and_gets_the_book_of_a_follower() {
     let follower = Replica::new(Box::new(NoEffects), rules_version);
     let document = make_largest_plan();
     let parsed = leader.parse_plan(&document).unwrap();
-    assert_eq!(**parsed.extension(), PlanExtension::read(parsed.plan(), &document));
-    assert_eq!(parsed.extension().limits.len(), 1);
 
     let commands = [
         Command::RaiseRules { rules_version, actor: None },
-        make_publish(parsed.clone()),
-        make_publish(ParsedPlan::parse(SMALL_PLAN).unwrap()),
+        make_publish(&document),
+        make_publish(SMALL_PLAN),
         Command::RollBack(RollBack { to: 1, expected_generation: None, actor: "ada".parse().unwrap() }),
     ];
     for (index, command) in (1..).zip(&commands) {
@@ -87,8 +89,7 @@ fn a_leader_parses_a_plan_once_and_gets_the_book_of_a_follower() {
     assert_eq!(leader.generation(), 3);
     assert_eq!(leader.read(|book| book.digest()), follower.read(|book| book.digest()));
     for generation in [1, 3] {
-        let kept = leader.read(|book| book.parsed_plan_at(generation)).unwrap();
-        assert!(Arc::ptr_eq(kept.plan(), parsed.plan()) && Arc::ptr_eq(kept.extension(), parsed.extension()));
-        assert!(follower.read(|book| book.parsed_plan_at(generation)).unwrap().has_same_meaning(&parsed));
+        assert!(leader.read(|book| Arc::ptr_eq(&book.plan_at(generation).unwrap().plan, &parsed)));
+        assert!(follower.read(|book| book.plan_at(generation).unwrap().plan == parsed));
     }
 }

@@ -1,17 +1,24 @@
 //! Conversions for publishing plans and tenant records.
 
+use std::sync::Arc;
+
 use holdfast_ledger::command::{PublishPlan, RollBack, SetTenant};
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::loss::{LimitLoss, LossyChange};
-use holdfast_ledger::plan::{ParsedPlan, PlanError};
+use holdfast_ledger::plan::{Plan, PlanError};
 
 use crate::field::{FieldError, name, nonzero};
 use crate::table::{convert, encode};
 use crate::v1;
 use crate::words::Word;
 
-/// Gives the result of [`ParsedPlan::parse`], perhaps from a cache.
-pub type PlanParser<'a> = dyn FnMut(&str) -> Result<ParsedPlan, Vec<PlanError>> + 'a;
+/// Gives the result of [`parse_plan`], perhaps from a cache.
+pub type PlanParser<'a> = dyn FnMut(&str) -> Result<Arc<Plan>, Vec<PlanError>> + 'a;
+
+/// The [`PlanParser`] that has no cache.
+pub fn parse_plan(document: &str) -> Result<Arc<Plan>, Vec<PlanError>> {
+    Plan::parse(document).map(Arc::new)
+}
 
 convert! {
     RollBack <=> RollbackRequest { to as generation by nonzero, expected_generation, actor }
@@ -29,7 +36,7 @@ impl TryFrom<v1::PublishRequest> for PublishPlan {
 
     /// Parses the document. Every problem becomes an error with its line.
     fn try_from(wire: v1::PublishRequest) -> Result<Self, Vec<FieldError>> {
-        decode_publish_request(&wire, &mut ParsedPlan::parse)
+        decode_publish_request(&wire, &mut parse_plan)
     }
 }
 
@@ -39,8 +46,15 @@ pub fn decode_publish_request(
     parse: &mut PlanParser<'_>,
 ) -> Result<PublishPlan, Vec<FieldError>> {
     let actor = name("actor", &wire.actor).map_err(|error| vec![error])?;
-    let parsed = decode_document("document", &wire.document, parse)?;
-    Ok(parsed.into_command(wire.expected_generation, wire.force, actor))
+    let plan = decode_document("document", &wire.document, parse)?;
+    let document = wire.document.as_str().into();
+    Ok(PublishPlan {
+        expected_generation: wire.expected_generation,
+        force: wire.force,
+        document,
+        plan,
+        actor,
+    })
 }
 
 impl From<&LimitLoss> for v1::LimitLoss {

@@ -10,13 +10,13 @@ use holdfast_ledger::command::{
     UnreadablePlan,
 };
 use holdfast_ledger::ids::ActorName;
-use holdfast_ledger::plan::{ParsedPlan, PlanError};
+use holdfast_ledger::plan::PlanError;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::usage::AddRuns;
 
 use crate::convert::commands::{decode_options, decode_sender, encode_sender};
 use crate::convert::labels::{decode_sent, encode_labels};
-use crate::convert::plans::PlanParser;
+use crate::convert::plans::{PlanParser, parse_plan};
 use crate::field::{FieldError, name, required};
 use crate::table::{Decode, Encode, convert, encode, nested, variants};
 use crate::usage::decode_details;
@@ -44,7 +44,7 @@ variants! {
         }
     }
     decode {
-        Wire::PublishPlan(wire) => decode_publish(wire, &mut ParsedPlan::parse)?,
+        Wire::PublishPlan(wire) => decode_publish(wire, &mut parse_plan)?,
         Wire::Tick(v1::LogTick {}) => Command::Tick,
         Wire::RaiseRules(v1::LogRaiseRules { rules_version, actor }) => Command::RaiseRules {
             rules_version: check_rules_supported(*rules_version)?,
@@ -98,7 +98,7 @@ impl TryFrom<&v1::LogCommand> for Command {
     type Error = FieldError;
 
     fn try_from(wire: &v1::LogCommand) -> Result<Self, FieldError> {
-        decode_command(wire, &mut ParsedPlan::parse)
+        decode_command(wire, &mut parse_plan)
     }
 }
 
@@ -128,10 +128,10 @@ fn decode_publish(wire: &v1::LogPublishPlan, parse: &mut PlanParser<'_>) -> Resu
     let actor = name("actor", &wire.actor)?;
     let expected_generation = wire.expected_generation;
     let force = wire.force;
+    let document = wire.document.as_str().into();
     Ok(match parse(&wire.document) {
-        Ok(parsed) => Command::PublishPlan(parsed.into_command(expected_generation, force, actor)),
+        Ok(plan) => Command::PublishPlan(PublishPlan { expected_generation, force, document, plan, actor }),
         Err(errors) => {
-            let document = wire.document.as_str().into();
             let problem = join_problems(&errors);
             Command::UnreadablePlan(UnreadablePlan { expected_generation, force, document, actor, problem })
         }

@@ -12,12 +12,11 @@ pub(crate) use command::unreadable_plan;
 
 use bytes::Bytes;
 use holdfast_ledger::command::EpochBounds;
-use holdfast_ledger::plan::ParsedPlan;
 use holdfast_ledger::{Command, EntryHeader};
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 
-use crate::convert::plans::PlanParser;
+use crate::convert::plans::{PlanParser, parse_plan};
 use crate::field::FieldError;
 use crate::limits::BATCH_COMMANDS_MAX;
 use crate::v1;
@@ -74,7 +73,7 @@ pub fn decode_entry(
     index: u64,
     term: u64,
 ) -> Result<(EntryHeader, Vec<Command>), EntryError> {
-    decode_entry_with(payload, index, term, &mut ParsedPlan::parse)
+    decode_entry_with(payload, index, term, &mut parse_plan)
 }
 
 /// As [`decode_entry`]. `parse` reads the plans that the entry publishes.

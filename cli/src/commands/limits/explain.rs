@@ -16,7 +16,7 @@ use holdfast_ledger::plan::Plan;
 use holdfast_proto::json;
 use holdfast_proto::words::Word;
 
-use crate::calls::{self, read_active_plan_with_document};
+use crate::calls::{self, read_active_plan};
 use crate::commands::access::key;
 use crate::commands::labels::LabelArgs;
 use crate::commands::warnings;
@@ -81,7 +81,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let model = args.model.as_deref().map(parse_model).transpose()?;
     let typed_labels = args.labels.read()?;
     let client = calls::client(settings)?;
-    let (plan, plan_text) = read_active_plan_with_document(&client).await?;
+    let plan = read_active_plan(&client).await?;
     let mut warnings = Vec::new();
     let mut labels_by_source = plan.sort_labels(&typed_labels);
     let key = match &args.key {
@@ -104,7 +104,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let notes = Vec::from_iter(request.model.is_some().then(|| NO_ALIASES.to_owned()));
     let trial = Trial {
         client: &client,
-        policy: &*read_policy(&client, &plan, &plan_text, &request).await?,
+        policy: &*read_policy(&client, &plan, &request).await?,
         knowledge: Knowledge::Plan { upstream: upstream.as_ref().map(UpstreamName::as_str) },
         labels: labels_by_source,
         prompt_tokens,
@@ -145,14 +145,9 @@ fn parse_model(text: &str) -> Outcome<ModelName> {
 }
 
 /// The policy for a request. The tenant's tier decides about its models, and a command may have set it.
-async fn read_policy(
-    client: &Client,
-    plan: &Plan,
-    plan_text: &str,
-    request: &Request,
-) -> Outcome<Arc<Policy>> {
+async fn read_policy(client: &Client, plan: &Plan, request: &Request) -> Outcome<Arc<Policy>> {
     let rules_version = client.rules_in_force().await.unwrap_or(0);
-    let mut policy = Policy::for_document(Arc::new(plan.clone()), plan_text, rules_version);
+    let mut policy = Policy::for_plan(Arc::new(plan.clone()), rules_version);
     if request.model.is_some() {
         let answer = if_there(client.tenant(request.tenant.as_str(), None).await);
         let answer = answer.map_err(|error| calls::failure("explain", error))?;

@@ -1,6 +1,6 @@
 //! A model has one price, however its name is spelt, and that is the price which an operator sets.
 
-use holdfast_client::admission::engine::policy::{ModelSettings, PriceList, resolve};
+use holdfast_client::admission::engine::policy::{ModelSettings, resolve};
 use holdfast_ledger::Plan;
 
 use super::*;
@@ -194,11 +194,7 @@ fn no_entry_of_the_first_plan_of_release_0_6_0_changes_its_price() {
     assert!(book.models.len() > 250);
     for (key, price) in &book.models {
         let name = key.replace('*', "9");
-        assert_eq!(
-            resolve(&PriceList::from_book(&book), &ModelSettings::default(), &name).price.as_ref(),
-            Some(price),
-            "{name}"
-        );
+        assert_eq!(resolve(&book, &ModelSettings::default(), &name).price.as_ref(), Some(price), "{name}");
     }
 }
 
@@ -209,8 +205,8 @@ fn the_first_plan_has_no_entry_that_repeats_its_plain_name() {
     for (key, price) in &book.models {
         let mut without = book.clone();
         without.models.remove(key);
-        let resolved = resolve(&PriceList::from_book(&without), &ModelSettings::default(), key);
-        assert!(resolved.is_guess || resolved.price.as_ref() != Some(price), "{key}");
+        let resolved = resolve(&without, &ModelSettings::default(), key);
+        assert!(resolved.is_guess || resolved.price.is_none_or(|other| !other.charges_as(price)), "{key}");
     }
 }
 

@@ -17,7 +17,7 @@ use holdfast_client::{Client, Labels, v1};
 use holdfast_proto::access::Role;
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::ids::{ActorName, AdjustmentId, TenantId, UserId};
-use holdfast_proto::ledger::plan::{ParsedPlan, Plan};
+use holdfast_proto::ledger::plan::Plan;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
@@ -226,16 +226,13 @@ impl Call {
             return Ok(None);
         };
         let document = answer.document;
-        let parsed = run_blocking(move || ParsedPlan::parse(&document))
+        let plan = run_blocking(move || Plan::parse(&document).map(Arc::new))
             .await?
             .map_err(|_| unsupported("this gateway cannot read the active plan; upgrade it"))?;
         let generation = answer.head.unwrap_or_default().generation;
-        let earlier = self
-            .api
-            .admission
-            .policy()
-            .unwrap_or_else(|| Arc::new(Policy::for_plan(Arc::clone(parsed.plan()), 0)));
-        let policy = Arc::new(earlier.with_parsed_plan(generation, &parsed));
+        let earlier =
+            self.api.admission.policy().unwrap_or_else(|| Arc::new(Policy::for_plan(Arc::clone(&plan), 0)));
+        let policy = Arc::new(earlier.with_plan(generation, plan));
         Ok(Some(self.keep_policy(policy.at(self.api.admission.ledger_ms()))))
     }
 

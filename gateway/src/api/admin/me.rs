@@ -11,7 +11,7 @@ use holdfast_proto::documents;
 use holdfast_proto::json::{Decimal, Freeze, Instant, Labels, UnitName};
 use holdfast_proto::ledger::ids::{TenantId, UserId};
 use holdfast_proto::ledger::plan::{
-    Label, Ladder, Limit, ModelList, Period, Plan, PlanExtension, TokenWeights, pattern_matches,
+    Label, Ladder, Limit, ModelList, Period, Plan, TokenWeights, pattern_matches,
 };
 use holdfast_proto::words::Word;
 
@@ -30,7 +30,7 @@ documents! {
     pub(super) struct Me::of(call: &Call, quota: &v1::GetQuotaResponse, in_force: Option<(u64, &Arc<Plan>)>, standing: Option<Standing>)
         let (visitor, plan) = (&call.visitor, in_force.map(|(_, plan)| plan));
         let currency = plan.and_then(|plan| plan.currency.as_deref());
-        let unit_name = plan.and_then(|plan| call.policy_for(plan).extension().wording.unit_name.clone());
+        let unit_name = plan.and_then(|plan| plan.wording.unit_name.clone());
         let may = OPERATIONS.iter().filter(|operation| operation.rule().is_some_and(|rule| rule.admits(visitor.rights())));
     {
         name: String = visitor.name().into(),
@@ -60,7 +60,7 @@ documents! {
         standing: Option<Standing> = standing,
         limits: Vec<Balance> = list_balances(visitor.tenant().map(|tenant| tenant.as_str()), quota),
         freezes: Vec<Freeze> = quota.freezes.iter().map(Freeze::of).collect(),
-        plan: Option<PlanNames> = in_force.map(|(generation, plan)| PlanNames::of(call, generation, plan, call.policy_for(plan).extension())),
+        plan: Option<PlanNames> = in_force.map(|(generation, plan)| PlanNames::of(call, generation, plan)),
     }
 
     /// What the caller is a lead of
@@ -85,13 +85,13 @@ documents! {
     }
 
     /// The names that forms and filters need
-    pub(super) struct PlanNames::of(call: &Call, generation: u64, plan: &Plan, extension: &PlanExtension) {
+    pub(super) struct PlanNames::of(call: &Call, generation: u64, plan: &Plan) {
         generation: u64 = generation,
         routes: Vec<String> = plan.routes.iter().map(|route| route.name.to_string()).collect(),
         models: Vec<String> = models(call, plan).into_iter().collect(),
         tiers: Vec<String> = plan.tiers.keys().filter(|_| call.visitor.reads_all()).map(ToString::to_string).collect(),
         labels: Vec<PlanLabel> = plan.labels.iter().map(|(name, label)| PlanLabel::of(name, label)).collect(),
-        limits: Vec<PlanLimit> = plan.limits.iter().filter(|limit| is_shown(call, limit)).map(|limit| PlanLimit::of(call, limit, extension)).collect(),
+        limits: Vec<PlanLimit> = plan.limits.iter().filter(|limit| is_shown(call, limit)).map(|limit| PlanLimit::of(call, limit)).collect(),
     }
 
     pub(super) struct PlanLabel::of(name: &str, label: &Label) {
@@ -100,7 +100,7 @@ documents! {
         required: bool = label.required,
     }
 
-    pub(super) struct PlanLimit::of(call: &Call, limit: &Limit, extension: &PlanExtension) {
+    pub(super) struct PlanLimit::of(call: &Call, limit: &Limit) {
         id: String = limit.id.to_string(),
         scope: String = limit.scope_text(),
         level: &'static str = limit.scope.level.as_str(),
@@ -110,7 +110,7 @@ documents! {
         /// Whether what is used ever comes back
         resets: bool = limit.shape.calendar().is_none_or(|calendar| calendar.period != Period::Lifetime),
         /// Whether its `counts` can charge more tokens than a request has used
-        counts_more: bool = extension.limits.get(&limit.id).is_some_and(|planned| counts_more(planned.counts)),
+        counts_more: bool = counts_more(limit.counts),
         /// Only for those who may read the plan
         ladder?: Option<Thresholds> = limit.ladder.as_ref().filter(|_| call.visitor.reads_all()).map(Thresholds::of),
     }
@@ -155,7 +155,7 @@ pub(super) async fn get(call: &Call) -> Answer<Me> {
 
 fn has_models(call: &Call, plan: Option<&Arc<Plan>>) -> bool {
     match plan {
-        Some(plan) if crate::review::is_for_ordinary_api(plan, call.policy_for(plan).extension()) => false,
+        Some(plan) if crate::review::is_for_ordinary_api(plan) => false,
         Some(plan) if plan.prices.is_some() => true,
         _ => has_provider(call),
     }

@@ -92,7 +92,7 @@ documents! {
 
 fn list_further_prices(price: &Price) -> Vec<&'static str> {
     let has_audio = (price.audio_input, price.audio_output) != (price.input, price.output);
-    let has_fees = price.rates().next().is_some();
+    let has_fees = !price.quantities.is_empty();
     let has_options =
         !(price.service_tiers.is_empty() && price.factors.is_empty() && price.tables.is_empty());
     let all = [

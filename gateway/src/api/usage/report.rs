@@ -68,8 +68,7 @@ impl Reader {
         };
         if is_csv {
             let policy = self.api.admission.policy();
-            let unit_name =
-                policy.as_ref().and_then(|policy| policy.extension().wording.unit_name.as_deref());
+            let unit_name = policy.as_ref().and_then(|policy| policy.plan().wording.unit_name.as_deref());
             return Ok(Table::Csv(
                 lines_csv(&request.by, &report.lines, unit_name),
                 coverage_header(report.coverage.as_ref()),

@@ -117,8 +117,10 @@ pub(super) async fn top(api: &JsonApi, query: &UsageQuery, level: Level) -> Figu
         None => {
             // If the plan has no main budget at this level, take another limit, such as a rate. Prefer one that matches
             // all requests.
-            let main = main_limit(plan, level)
-                .or_else(|| limits_at_level().min_by_key(|limit| limit.matches != Match::default()));
+            let main = main_limit(plan, level).or_else(|| {
+                limits_at_level()
+                    .min_by_key(|limit| limit.is_upstream_limit() || limit.matches != Match::default())
+            });
             &main.ok_or_else(|| no_limit(level))?.id
         }
     };

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::{
-    AnsweredModel, ModelSettings, NameForms, PriceList, ResolvedModel, is_free, is_router_name, make_bill,
+    AnsweredModel, ModelSettings, NameForms, Policy, ResolvedModel, is_free, is_router_name, make_bill,
     resolve, strip_date, sum_token_prices,
 };
 use holdfast_proto::ledger::plan::{
@@ -40,19 +40,20 @@ const USUAL_VALUES: [&str; 10] = [
 ];
 
 /// Knows what a plan says about models.
-pub(crate) trait ModelResolver {
+pub trait ModelResolver {
+    /// The price of a model, and where it comes from.
     fn resolve(&self, model: &str) -> Arc<ResolvedModel>;
 }
 
 impl ModelResolver for PriceBook {
     fn resolve(&self, model: &str) -> Arc<ResolvedModel> {
-        PriceList::from_book(self).resolve(model)
+        Arc::new(resolve(self, &ModelSettings::default(), model))
     }
 }
 
-impl ModelResolver for PriceList<'_> {
+impl ModelResolver for Policy {
     fn resolve(&self, model: &str) -> Arc<ResolvedModel> {
-        Arc::new(resolve(self, &ModelSettings::default(), model))
+        Policy::resolve(self, model)
     }
 }
 
@@ -100,7 +101,7 @@ pub(crate) fn is_priced_option(price: &Price, option: &str, value: &str) -> bool
 
 /// What a gateway books for a whole answer to a request. `None`: the model has no price, or the answer reports no usage.
 pub fn bill_of_answer(
-    book: &PriceList<'_>,
+    book: &dyn ModelResolver,
     form: Form,
     (model, upstream): (&str, &str),
     request: &Body,
@@ -376,7 +377,7 @@ impl<'a> Pricing<'a> {
         }
         let resolved = self.plan.resolve(answered);
         let answered = AnsweredModel::new(answered, &resolved);
-        answered.own_price.is_some_and(|price| price != self.price)
+        answered.own_price.is_some_and(|price| !price.charges_as(self.price))
             && self.find_in_request(&answered).is_none()
     }
 

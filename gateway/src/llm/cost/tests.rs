@@ -1,6 +1,5 @@
 #![allow(clippy::unwrap_used)]
 
-use holdfast_client::admission::engine::policy::PriceList;
 use holdfast_proto::ledger::plan::{Bill, Plan, PriceBook};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -51,14 +50,8 @@ fn body(request: &Value) -> Body {
 
 fn bill(request: Value, answer: Value) -> Bill {
     let model = request["model"].as_str().unwrap_or("small");
-    bill_of_answer(
-        &PriceList::from_book(&book()),
-        Form::Responses,
-        (model, ""),
-        &body(&request),
-        answer.to_string().as_bytes(),
-    )
-    .unwrap()
+    bill_of_answer(&book(), Form::Responses, (model, ""), &body(&request), answer.to_string().as_bytes())
+        .unwrap()
 }
 
 /// A usage that costs 1 500 with `small`, and 7 500 with `big`.
@@ -239,13 +232,8 @@ fn anthropics_container_counts_once_and_is_free_beside_its_newer_web_tools() {
         [("web_search_20250305", 31_500), ("web_search_20260209", 1_500), ("web_fetch_20260309", 1_500)]
     {
         let request = body(&json!({"tools": [{"type": web_tool}, {"type": "code_execution_20260120"}]}));
-        let bill = bill_of_answer(
-            &PriceList::from_book(&book()),
-            Form::Messages,
-            ("small", ""),
-            &request,
-            answer.to_string().as_bytes(),
-        );
+        let bill =
+            bill_of_answer(&book(), Form::Messages, ("small", ""), &request, answer.to_string().as_bytes());
         assert_eq!(bill.unwrap().cost(), wanted, "{web_tool}");
     }
 }
@@ -272,15 +260,9 @@ fn a_completion_window_lowers_the_price_of_a_background_response() {
 fn cost_of_message(content: Value, stop_details: Value, usage: Value) -> u64 {
     let whole = json!({"content": content, "stop_details": stop_details, "usage": usage}).to_string();
     let book = book();
-    let cost = bill_of_answer(
-        &PriceList::from_book(&book),
-        Form::Messages,
-        ("small", ""),
-        &body(&json!({})),
-        whole.as_bytes(),
-    )
-    .unwrap()
-    .cost();
+    let cost = bill_of_answer(&book, Form::Messages, ("small", ""), &body(&json!({})), whole.as_bytes())
+        .unwrap()
+        .cost();
 
     let start = json!({"type": "message_start", "message": {"content": [], "stop_details": null,
         "usage": {"input_tokens": 1_000, "output_tokens": u64::from(stop_details["category"] == "cyber")}}});
@@ -341,7 +323,7 @@ fn the_picture_tool_has_the_price_of_its_model() {
     let mut without = book();
     without.models.remove("gpt-image-1");
     let bill = bill_of_answer(
-        &PriceList::from_book(&without),
+        &without,
         Form::Responses,
         ("small", ""),
         &body(&json!({})),
@@ -441,14 +423,8 @@ fn random_usages_cost_at_least_their_tokens() {
         if usage.is_object() {
             (usage["input_tokens"], usage["output_tokens"]) = (1_000.into(), 100.into());
             let answer = json!({"usage": usage}).to_string();
-            let bill = bill_of_answer(
-                &PriceList::from_book(&book),
-                Form::Messages,
-                ("small", ""),
-                &request,
-                answer.as_bytes(),
-            )
-            .unwrap();
+            let bill =
+                bill_of_answer(&book, Form::Messages, ("small", ""), &request, answer.as_bytes()).unwrap();
             assert!(bill.cost() >= 1_100, "{answer}");
         }
     }

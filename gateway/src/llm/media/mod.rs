@@ -77,7 +77,8 @@ impl Media {
 
     /// Whether a price has something for what the request certainly uses. A price of 0 for everything makes a model free on purpose.
     pub(crate) fn is_priced_by(&self, price: &Price) -> bool {
-        *price == Price::default() || self.choices().iter().any(|choice| self.has_price(choice, price))
+        price.charges_as(&Price::default())
+            || self.choices().iter().any(|choice| self.has_price(choice, price))
     }
 
     fn has_price(&self, usage: &Metered, price: &Price) -> bool {

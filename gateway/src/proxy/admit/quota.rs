@@ -80,7 +80,7 @@ impl QuotaRequest {
         request: &NamedRequest,
         parsed: &ParsedRequest,
     ) -> Option<Box<QuotaRequest>> {
-        let has_quotas = policy.extension().limits.values().any(|limit| !limit.upstreams.is_empty());
+        let has_quotas = policy.plan().has_upstream_limits();
         if !has_quotas || parsed.body.is_none() {
             return None;
         }

@@ -81,7 +81,7 @@ impl RoutedRequest {
             LinkedPrompt::Nothing => own,
             LinkedPrompt::Tokens(stored) => own.saturating_add(stored),
             LinkedPrompt::Answer(_) | LinkedPrompt::Unknown => {
-                own.max(find_longest(|policy, model| policy.price(model)?.input_max()))
+                own.max(find_longest(|policy, model| policy.price(model)?.input_max))
             }
         };
         let mut completion =

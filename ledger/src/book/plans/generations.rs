@@ -14,9 +14,7 @@ use crate::exact::Exact;
 use crate::ids::{RouteName, TenantId};
 use crate::labels::{AmountSource, AmountVersion, LineageId, ROUTE, TenantLabels};
 use crate::limits::PLANS_KEPT_MIN;
-use crate::plan::{
-    Level, Limit, Origin, Override, ParsedPlan, Plan, PlanExtension, Route, Rule, Shape, TenantRecord,
-};
+use crate::plan::{Level, Limit, Origin, Override, Plan, Route, Rule, Shape, TenantRecord};
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::LimitKind;
 
@@ -24,26 +22,17 @@ use crate::record::LimitKind;
 #[derive(Clone, Debug)]
 pub(crate) struct PlanVersion {
     pub(crate) published: PublishedPlan,
-    pub(crate) extension: Arc<PlanExtension>,
     routes: BTreeMap<RouteName, usize>,
     /// `None`: the plan before it is not known.
     pub(crate) unchanged: Option<UnchangedParts>,
 }
 
 impl PlanVersion {
-    fn new(published: PublishedPlan, extension: Arc<PlanExtension>, before: Option<&PlanVersion>) -> Self {
+    fn new(published: PublishedPlan, before: Option<&PlanVersion>) -> Self {
         let routes = published.plan.routes.iter().enumerate();
         let routes = routes.map(|(index, route)| (route.name.clone(), index)).collect();
         let unchanged = before.map(|before| UnchangedParts::from_plans(before, &published.plan));
-        PlanVersion { published, extension, routes, unchanged }
-    }
-
-    pub(crate) fn to_parsed(&self) -> ParsedPlan {
-        ParsedPlan {
-            document: Arc::clone(&self.published.document),
-            plan: Arc::clone(&self.published.plan),
-            extension: Arc::clone(&self.extension),
-        }
+        PlanVersion { published, routes, unchanged }
     }
 
     pub(crate) fn route(&self, name: &RouteName) -> Option<&Route> {
@@ -113,9 +102,9 @@ impl Generations {
         version_at(self.tenants.history(tenant), generation)
     }
 
-    pub(crate) fn push_plan(&mut self, published: PublishedPlan, extension: Arc<PlanExtension>) {
+    pub(crate) fn push_plan(&mut self, published: PublishedPlan) {
         let before = self.plans.last().map(Arc::as_ref);
-        let plan = PlanVersion::new(published, extension, before);
+        let plan = PlanVersion::new(published, before);
         self.plans.push(Arc::new(plan));
     }
 

@@ -93,8 +93,7 @@ impl Book {
         let mut balances = Vec::new();
         for projection in projected.iter().filter(|projection| !projection.lineage.is_unlimited()) {
             let is_short = find_refusal_reason(&projection.to_request()).is_some();
-            let wait_max_ms =
-                active.extension.wait_max_ms(&active.published.plan, &projection.lineage.key.limit);
+            let wait_max_ms = active.published.plan.wait_max_ms(&projection.lineage.key.limit);
             let describe = || self.describe_balance(sent, &path, projection, wait_max_ms, now_ms);
             let can_fit = projection.max_after_waiting() >= projection.amount.unwrap_or(0).max(1).into();
             // A full limit without `wait_max` refuses a waiting request only at its turn. It may have room by then.

@@ -164,13 +164,12 @@ impl Path {
             .iter()
             .position(|route| route.name == request.route)
             .ok_or_else(|| no_route_refusal(request))?;
-        let limits = active.extension.upstream_limits_named(
-            plan,
+        let limits = plan.upstream_limits(
             upstream.as_str(),
             request.model.as_ref().map(ModelName::as_str),
             other_names,
         );
-        let legs = limits.filter_map(|(limit, _)| {
+        let legs = limits.filter_map(|limit| {
             let index = plan.limits.binary_search_by(|known| known.id.cmp(&limit.id)).ok()?;
             Some(PathLeg::new(index, limit))
         });

@@ -17,7 +17,7 @@ use crate::book::{Book, BookReservation, CountChange, IdRow, RowKind, Version};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::member::RetiredMember;
-use crate::plan::{OtherNames, PlanExtension};
+use crate::plan::OtherNames;
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{CalendarRow, ClosedAccount, Freeze, Header, Lane, Lineage, Record, RestoreError};
 use crate::record::{ReservationRow, Tombstone};
@@ -125,8 +125,7 @@ impl BookRestorer {
             return Err(RestoreError::Duplicate(format!("plan generation {}", plan.generation)));
         }
         self.add_to_digest(hash_plan(&plan));
-        let extension = Arc::new(PlanExtension::read(&plan.plan, &plan.document));
-        self.book.generations.push_plan(plan, extension);
+        self.book.generations.push_plan(plan);
         Ok(())
     }
 

@@ -4,13 +4,10 @@ use crate::book::accounts::lineage::LineageOutput;
 use crate::book::check::TouchedAccounts;
 use crate::book::store::bytes::RowBytes;
 use crate::event::Effect;
-use crate::plan::ParsedPlan;
 use crate::usage::Rows;
 
 #[derive(Debug, Default)]
 pub(crate) struct RunningEntry {
-    /// See [`crate::Book::offer_plans`].
-    pub(crate) offered_plans: Vec<ParsedPlan>,
     /// The index of the running command in its log entry.
     pub(crate) position: u32,
     pub(crate) touched: TouchedAccounts,

@@ -6,25 +6,30 @@
 use super::reader::{Fields, PlanNode, Problems};
 use super::scalars::{read_duration_ms, read_integer};
 use crate::limits::{TOKEN_WEIGHT_MAX, WAIT_MS_MAX};
-use crate::plan::{CLASSES, Limit, LimitExtension, Scope, Shape, TokenWeights};
+use crate::plan::{CLASSES, Limit, Scope, Shape, Target, TokenWeights};
 use crate::rules::{PROVIDER_QUOTAS, RATE_TOKENS, WAITING, ZERO_WAITS};
 use crate::unit::Unit;
 
-pub(super) fn read_extension(
-    fields: &Fields<'_>,
-    problems: &mut Problems,
-    upstreams: Vec<String>,
-    unit: Option<Unit>,
-    shape: Option<&Shape>,
-) -> LimitExtension {
+pub(super) fn read_wait_max_ms(fields: &Fields<'_>, problems: &mut Problems) -> Option<u64> {
     let wait_max = fields.get_since(problems, "wait_max", WAITING);
     let wait_max_ms = wait_max.and_then(|node| read_duration_ms(node, problems, 0, WAIT_MS_MAX));
     if wait_max_ms == Some(0) {
         fields.get_since(problems, "wait_max", ZERO_WAITS);
     }
-    let counts_since = if upstreams.is_empty() { RATE_TOKENS } else { PROVIDER_QUOTAS };
+    wait_max_ms
+}
+
+pub(super) fn read_counts(
+    fields: &Fields<'_>,
+    problems: &mut Problems,
+    target: &Target,
+    unit: Option<Unit>,
+    shape: Option<&Shape>,
+) -> TokenWeights {
+    let is_quota = matches!(target, Target::Upstreams(_));
+    let counts_since = if is_quota { PROVIDER_QUOTAS } else { RATE_TOKENS };
     let counts = fields.get_since(problems, "counts", counts_since).map(|node| {
-        let is_quota_or_rate = !upstreams.is_empty() || shape.is_none_or(Shape::is_fast_bucket);
+        let is_quota_or_rate = is_quota || shape.is_none_or(Shape::is_fast_bucket);
         if !is_quota_or_rate || unit.is_some_and(|unit| unit != Unit::Tokens) {
             node.complain(
                 problems,
@@ -33,7 +38,7 @@ pub(super) fn read_extension(
         }
         read_weights(node, problems)
     });
-    LimitExtension { wait_max_ms, upstreams, counts: counts.unwrap_or_default() }
+    counts.unwrap_or_default()
 }
 
 fn read_weights(node: &PlanNode<'_>, problems: &mut Problems) -> TokenWeights {

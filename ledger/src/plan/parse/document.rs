@@ -19,7 +19,7 @@ use crate::limits::{
     EXPIRING_GRACE_MS_MAX, ID_WINDOW_MS, ID_WINDOW_MS_MAX, ID_WINDOW_MS_MIN, STATEMENTS_KEPT_MS,
     STATEMENTS_KEPT_MS_MIN, TIERS_PER_PLAN_MAX, WEIGHT_MAX,
 };
-use crate::plan::{Ceilings, Limit, Overrides, Plan, PlanExtension, TenantRecord};
+use crate::plan::{Ceilings, Limit, Overrides, Plan, TenantRecord};
 use crate::rules::{ALLOWED_MODELS, LABELS, STATEMENTS_KEPT, TENANT_SHARES};
 
 const KEYS: [&str; 17] = [
@@ -43,18 +43,13 @@ const KEYS: [&str; 17] = [
 ];
 
 /// Reads a plan. The caller may use the result only if there are no problems.
-pub(super) fn read_plan(
-    root: &PlanNode<'_>,
-    problems: &mut Problems,
-    zones: &ZoneData<'_>,
-    extension: &mut PlanExtension,
-) -> Plan {
+pub(super) fn read_plan(root: &PlanNode<'_>, problems: &mut Problems, zones: &ZoneData<'_>) -> Plan {
     let fields = root.fields(problems, &KEYS);
     read_schema(&fields, problems, PLAN_SCHEMA, true);
     let currency = fields.get("currency").and_then(|node| read_currency(node, problems));
     let currency_text = currency.as_deref();
-    extension.wording = read_wording(&fields, problems);
-    problems.wording = extension.wording.clone();
+    let wording = read_wording(&fields, problems);
+    problems.wording = wording.clone();
 
     // Labels, limits and the names of tiers are read early, because later sections refer to them.
     let labels = fields
@@ -62,7 +57,7 @@ pub(super) fn read_plan(
         .map(|node| read_labels(node, problems))
         .unwrap_or_default();
     let declared_limits = match fields.require(problems, "limits") {
-        Some(node) => read_limits(node, problems, currency_text, zones, &labels, extension),
+        Some(node) => read_limits(node, problems, currency_text, zones, &labels),
         None => BTreeMap::new(),
     };
     let routes = match fields.require(problems, "routes") {
@@ -72,7 +67,7 @@ pub(super) fn read_plan(
     let tier_names = declared_tiers(&fields);
     let declarations = Declarations { currency: currency_text, limits: &declared_limits, tiers: tier_names };
 
-    let prices = fields.get("prices").and_then(|node| read_prices(node, problems, currency_text, extension));
+    let prices = fields.get("prices").and_then(|node| read_prices(node, problems, currency_text));
     let allowed_models = fields
         .get_since(problems, "allowed_models", ALLOWED_MODELS)
         .map(|node| read_model_lists(node, problems, &labels, &declarations))
@@ -112,6 +107,7 @@ pub(super) fn read_plan(
     }
     Plan {
         currency,
+        wording,
         prices,
         allowed_models,
         routes,

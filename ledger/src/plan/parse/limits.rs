@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ZoneData;
-use super::capacity::{check_upstream_limit, read_extension};
+use super::capacity::{check_upstream_limit, read_counts, read_wait_max_ms};
 use super::labels::DeclaredLabels;
 use super::matching::read_limit_match;
 use super::reader::{Fields, PlanNode, Problems, shorten};
@@ -13,9 +13,7 @@ use super::wording::read_unit;
 use crate::ids::LimitId;
 use crate::labels::KEY;
 use crate::limits::{LIMITS_PER_PLAN_MAX, NOTIFY_THRESHOLDS_MAX};
-use crate::plan::{
-    LabelSource, Ladder, Level, Limit, LimitExtension, Notify, Period, PlanExtension, Scope, Shape,
-};
+use crate::plan::{LabelSource, Ladder, Level, Limit, Notify, Period, Scope, Shape};
 use crate::rules::{ALERT_AMOUNTS, LABELS, Need};
 use crate::unit::Unit;
 
@@ -39,7 +37,6 @@ pub(super) fn read_limits(
     currency: Option<&str>,
     zones: &ZoneData<'_>,
     declared: &DeclaredLabels,
-    extension: &mut PlanExtension,
 ) -> BTreeMap<LimitId, Option<Limit>> {
     let mut limits = BTreeMap::new();
     let entries = node.entries(problems, "a mapping from limit ids to limits");
@@ -51,13 +48,7 @@ pub(super) fn read_limits(
     for (entry, node) in entries {
         match entry.key.parse::<LimitId>() {
             Ok(id) => {
-                let (limit, limit_extension) =
-                    read_limit(&node, problems, id.clone(), currency, zones, declared).unzip();
-                if let Some(limit_extension) =
-                    limit_extension.filter(|limit_extension| *limit_extension != LimitExtension::default())
-                {
-                    extension.limits.insert(id.clone(), limit_extension);
-                }
+                let limit = read_limit(&node, problems, id.clone(), currency, zones, declared);
                 limits.insert(id, limit);
             }
             Err(error) => problems.add(entry.line, node.path, format!("is not a valid limit id: it {error}")),
@@ -73,18 +64,19 @@ fn read_limit(
     currency: Option<&str>,
     zones: &ZoneData<'_>,
     declared: &DeclaredLabels,
-) -> Option<(Limit, LimitExtension)> {
+) -> Option<Limit> {
     let fields = node.fields(problems, &KEYS);
     let unit = fields.require(problems, "unit").and_then(|node| read_unit(node, problems));
     let scope = fields.require(problems, "scope").and_then(|node| read_scope(node, problems, declared));
-    let (matches, audience, upstreams) =
+    let (matches, audience, target) =
         fields.get("match").map(|node| read_limit_match(node, problems, declared)).unwrap_or_default();
     if unit == Some(Unit::Micros) && currency.is_none() {
         node.complain(problems, "counts money (micros), but the plan has no \"currency\"");
     }
     let rule = read_rule(&fields, problems, unit, currency, zones);
     let shape = rule.as_ref().map(|(shape, _)| shape);
-    let extension = read_extension(&fields, problems, upstreams, unit, shape);
+    let stated_wait_max_ms = read_wait_max_ms(&fields, problems);
+    let counts = read_counts(&fields, problems, &target, unit, shape);
     let ladder = read_ladder(&fields, problems, shape);
     let overdraft_max = match (fields.get("overdraft_max"), unit) {
         (Some(node), Some(unit)) => Some(read_amount(node, problems, unit, currency)?),
@@ -92,12 +84,25 @@ fn read_limit(
     };
     let (shape, rule) = rule?;
     let (scope, labels) = scope?;
-    let limit =
-        Limit { id, unit: unit?, scope, matches, labels, audience, shape, rule, ladder, overdraft_max };
+    let limit = Limit {
+        id,
+        unit: unit?,
+        scope,
+        target,
+        matches,
+        labels,
+        audience,
+        shape,
+        rule,
+        ladder,
+        overdraft_max,
+        stated_wait_max_ms,
+        counts,
+    };
     if limit.is_upstream_limit() {
         check_upstream_limit(&fields, problems, &limit);
     }
-    Some((limit, extension))
+    Some(limit)
 }
 
 /// `global`, `tenant`, `tenant+user` or a label from the tenant, each with any of `+route`, `+model`, `+region` and further labels;

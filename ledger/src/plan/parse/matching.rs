@@ -5,8 +5,7 @@ use super::reader::{Fields, PlanNode, Problems, shorten};
 use crate::ids::{check_beginning, check_text, is_within_id};
 use crate::labels::KEY;
 use crate::limits::{NAME_BYTES_MAX, PATTERNS_PER_MATCH_MAX};
-use crate::plan::extension::NO_ROUTE;
-use crate::plan::{Audience, Match};
+use crate::plan::{Audience, Match, Target};
 use crate::rules::{AUDIENCES, LABELS, Need, PROVIDER_QUOTAS};
 
 /// Reads `{route: …, model: …, region: …}`; each a pattern or a list of them.
@@ -14,25 +13,23 @@ pub(super) fn read_match(node: &PlanNode<'_>, problems: &mut Problems) -> Match 
     read_parts(&node.fields(problems, &["route", "model", "region"]), problems)
 }
 
-/// Reads the match of a limit, which may also have `tenant`, `tier` and `labels`. Also returns the patterns of `upstream`.
+/// Reads the match of a limit, which may also have `tenant`, `tier` and `labels`, or else `upstream`.
 pub(super) fn read_limit_match(
     node: &PlanNode<'_>,
     problems: &mut Problems,
     declared: &DeclaredLabels,
-) -> (Match, Audience, Vec<String>) {
+) -> (Match, Audience, Target) {
     let fields = node.fields(problems, &["route", "model", "region", "tenant", "tier", "labels", "upstream"]);
     let audience = read_audience(&fields, problems, declared);
-    let mut matches = read_parts(&fields, problems);
+    let matches = read_parts(&fields, problems);
     let Some(upstream) = fields.get_since(problems, "upstream", PROVIDER_QUOTAS) else {
-        return (matches, audience, Vec::new());
+        return (matches, audience, Target::Requests);
     };
     for other in ["route", "region", "tenant", "tier", "labels"].into_iter().filter_map(|key| fields.get(key))
     {
         other.complain(problems, "cannot stand beside upstream; only model can");
     }
-    // A limit of an upstream (a provider's API) must apply to no ordinary request. This pattern matches no route.
-    matches.route = vec![NO_ROUTE.to_owned()];
-    (matches, audience, read_patterns(upstream, problems))
+    (matches, audience, Target::Upstreams(read_patterns(upstream, problems)))
 }
 
 /// Reads `tenant`, `tier` and `labels` of a match.

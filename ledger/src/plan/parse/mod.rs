@@ -3,12 +3,9 @@
 //! Reading continues after a problem, and its work grows only with the length of the document. `reader` bounds the text and
 //! collects problems with their lines, and each topic has its own file.
 
-use std::sync::Arc;
-
 use crate::ids::LimitId;
 use crate::labels::Labels;
-use crate::plan::{Limit, Override, ParsedPlan, Plan, PlanError, PlanExtension, TenantRecord};
-use crate::rules::WAITING;
+use crate::plan::{Limit, Override, Plan, PlanError, TenantRecord};
 use crate::unit::Unit;
 
 mod capacity;
@@ -48,7 +45,10 @@ impl Plan {
 
     /// Like [`Plan::parse`], for a caller with time zone data: a zone that does not exist is a problem, too.
     pub fn parse_with_zones(document: &str, exists: &dyn Fn(&str) -> bool) -> Result<Plan, Vec<PlanError>> {
-        read_document(document, exists).map(|(plan, _)| plan)
+        let root = read_tree(document).map_err(|error| vec![error])?;
+        let mut problems = Problems::default();
+        let plan = document::read_plan(&PlanNode::root(&root), &mut problems, exists);
+        if problems.is_empty() { Ok(plan) } else { Err(problems.into_errors()) }
     }
 
     /// Parses an amount of a unit as it stands in a plan with this currency: `5_000_000`, or of `micros` also `0.25 CNY`. An error
@@ -67,40 +67,6 @@ impl Plan {
     pub fn no_limit(&self, id: &LimitId) -> String {
         let hint = did_you_mean(id.as_str(), self.limits.iter().map(|limit| limit.id.as_str()));
         format!("the active plan has no limit {id}{hint}")
-    }
-}
-
-impl ParsedPlan {
-    /// Does the work of [`Plan::parse`] and [`PlanExtension::read`] in one pass.
-    pub fn parse(document: &str) -> Result<ParsedPlan, Vec<PlanError>> {
-        let (plan, extension) = read_document(document, &|_| true)?;
-        let extension = if may_have_extension(&plan) { Arc::new(extension) } else { Arc::default() };
-        Ok(ParsedPlan { document: document.into(), plan: Arc::new(plan), extension })
-    }
-}
-
-fn read_document(document: &str, zones: &ZoneData<'_>) -> Result<(Plan, PlanExtension), Vec<PlanError>> {
-    let root = read_tree(document).map_err(|error| vec![error])?;
-    let mut problems = Problems::default();
-    let mut extension = PlanExtension::default();
-    let plan = document::read_plan(&PlanNode::root(&root), &mut problems, zones, &mut extension);
-    if problems.is_empty() { Ok((plan, extension)) } else { Err(problems.into_errors()) }
-}
-
-fn may_have_extension(plan: &Plan) -> bool {
-    plan.needs.0.as_ref().is_some_and(|need| need.rules_version >= WAITING)
-}
-
-impl PlanExtension {
-    /// Reads the rest of the document that `plan` was parsed from. This costs nothing if the document has none of these keys.
-    pub fn read(plan: &Plan, document: &str) -> PlanExtension {
-        let mut extension = PlanExtension::default();
-        if may_have_extension(plan)
-            && let Ok(root) = read_tree(document)
-        {
-            document::read_plan(&PlanNode::root(&root), &mut Problems::default(), &|_| true, &mut extension);
-        }
-        extension
     }
 }
 

@@ -12,11 +12,8 @@ use crate::limits::{
     FACTOR_PERCENT_MAX, PRICE_CONDITIONS_MAX, PRICE_DATES_MAX, PRICE_QUANTITIES_MAX, PRICES_PER_PLAN_MAX,
     SERVICE_TIER_BYTES_MAX, SURCHARGE_PERCENT_MAX,
 };
-use crate::plan::price::{INPUT_MAX, scale_price};
-use crate::plan::{
-    self, Conditions, PlanExtension, Price, PriceBook, PriceExtension, Rate, TOKENS_PER_PRICE, UnknownPrice,
-    UtcTime,
-};
+use crate::plan::price::scale_price;
+use crate::plan::{self, Conditions, Price, PriceBook, Rate, TOKENS_PER_PRICE, UnknownPrice, UtcTime};
 use crate::rules::{
     DATED_PRICES, FINAL_PRICES, MAKERS_GUESSES, PRICE_CLASSES, PRICE_INPUT_MAX, PRICE_OUTPUT_MAX,
     PRICE_QUANTITIES,
@@ -60,7 +57,6 @@ pub(super) fn read_prices(
     node: &PlanNode<'_>,
     problems: &mut Problems,
     currency: Option<&str>,
-    extension: &mut PlanExtension,
 ) -> Option<PriceBook> {
     if currency.is_none() && node.is_map() {
         node.complain(problems, "has prices, but the plan has no \"currency\"");
@@ -98,18 +94,15 @@ pub(super) fn read_prices(
                 continue;
             }
             let fields = node.fields(problems, &KEYS);
-            models.insert(entry.key.clone(), Arc::new(read_price(&fields, problems, currency)));
-            let price_extension = read_extension(&entry.key, &fields, problems);
-            if price_extension != PriceExtension::default() {
-                extension.prices.insert(entry.key.clone(), price_extension);
-            }
+            models.insert(entry.key.clone(), Arc::new(read_entry(&entry.key, &fields, problems, currency)));
         }
     }
     Some(PriceBook { models, unknown })
 }
 
-/// Reads `final` and `output_max` of the price under this key of the book.
-fn read_extension(key: &str, fields: &Fields<'_>, problems: &mut Problems) -> PriceExtension {
+/// Reads the price under this key of the book.
+fn read_entry(key: &str, fields: &Fields<'_>, problems: &mut Problems, currency: Option<&str>) -> Price {
+    let price = read_price(fields, problems, currency);
     let output_max = fields.get_since(problems, "output_max", PRICE_OUTPUT_MAX);
     let output_max = output_max.and_then(|node| read_integer(node, problems, 1, u32::MAX.into()));
     let mut is_final = false;
@@ -123,7 +116,7 @@ fn read_extension(key: &str, fields: &Fields<'_>, problems: &mut Problems) -> Pr
             );
         }
     }
-    PriceExtension { is_final, output_max }
+    Price { output_max, is_final, ..price }
 }
 
 /// Reads a price. The caller may use the result only if there are no problems.
@@ -138,10 +131,7 @@ fn read_price(fields: &Fields<'_>, problems: &mut Problems, currency: Option<&st
     let mut price = read_table(fields, problems, currency, &Price::default());
     read_options(fields, problems, currency, &mut price);
     let input_max = fields.get_since(problems, "input_max", PRICE_INPUT_MAX);
-    // This is no price. It is stored among the quantities because `Price` cannot get a new field.
-    if let Some(tokens) = input_max.and_then(|node| read_integer(node, problems, 1, u32::MAX.into())) {
-        price.quantities.insert(INPUT_MAX.to_owned(), Rate { per_million: tokens, is_fixed: false });
-    }
+    price.input_max = input_max.and_then(|node| read_integer(node, problems, 1, u32::MAX.into()));
     if let Some(node) = fields.get_since(problems, "from", DATED_PRICES) {
         price.later = read_from(node, problems, currency, &price);
     }

@@ -68,10 +68,10 @@ pub(super) fn list_unit_names(problems: &Problems) -> [&str; Unit::ALL.len()] {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use crate::plan::ParsedPlan;
+    use crate::plan::Plan;
 
-    fn parse(head: &str, unit: &str) -> Result<ParsedPlan, String> {
-        ParsedPlan::parse(&format!(
+    fn parse(head: &str, unit: &str) -> Result<Plan, String> {
+        Plan::parse(&format!(
             "schema: admissionBudget.v1\nroutes: [{{ name: http, reservation_max: {{ {unit}: 5 }} }}]\n\
              limits: {{ month: {{ scope: tenant, unit: {unit}, bucket: {{ amount: 9 }} }} }}\n{head}\n"
         ))
@@ -83,8 +83,8 @@ mod tests {
         let usual = parse("", "tokens").unwrap();
         for unit in ["gpu-seconds", "tokens"] {
             let named = parse("unit_name: gpu-seconds\nrefusal_advice: |\n  buy\n  more", unit).unwrap();
-            assert_eq!(named.plan(), usual.plan());
-            assert_eq!(named.plan().needs.0.as_ref().unwrap().rules_version, 15);
+            assert_eq!((&named.routes, &named.limits), (&usual.routes, &usual.limits));
+            assert_eq!(named.needs.0.as_ref().unwrap().rules_version, 15);
             let changes = Vec::from_iter(usual.diff(&named).into_iter().map(|change| change.after.unwrap()));
             assert_eq!(changes, ["buy more", "gpu-seconds"]);
         }
@@ -108,7 +108,7 @@ mod tests {
     fn only_the_unit_is_renamed_in_a_text() {
         let named = parse("unit_name: credits", "credits").unwrap();
         assert_eq!(
-            named.extension().wording.rename_in("5 tokens, of tokens in tokens-month, by kim: 7 tokens"),
+            named.wording.rename_in("5 tokens, of tokens in tokens-month, by kim: 7 tokens"),
             "5 credits, of tokens in tokens-month, by kim: 7 tokens"
         );
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::command::{RollBack, SetTenant};
 use holdfast_ledger::ids::TenantId;
-use holdfast_ledger::plan::{ParsedPlan, Plan, Route, Rule};
+use holdfast_ledger::plan::{Plan, Route, Rule};
 use holdfast_ledger::query::{PublishedPlan, TenantVersion};
 use holdfast_ledger::{Book, Command};
 use holdfast_proto::convert::answers::encode_published;
@@ -376,11 +376,14 @@ impl PlansService {
         field: &str,
         side: Option<v1::PlanRef>,
         at: Instant,
-    ) -> Result<ParsedPlan, Failure> {
+    ) -> Result<Arc<Plan>, Failure> {
         match side.and_then(|side| side.plan) {
             None => Err(FieldError::missing(field).into()),
             Some(v1::plan_ref::Plan::Generation(generation)) => {
-                self.find_plan(generation, Book::parsed_plan_at).1
+                self.find_plan(generation, |book, generation| {
+                    Some(Arc::clone(&book.plan_at(generation)?.plan))
+                })
+                .1
             }
             Some(v1::plan_ref::Plan::Document(document)) => {
                 let field = format!("{field}.document");
@@ -408,24 +411,22 @@ fn make_late_failure() -> Failure {
 
 /// If `from` is the active plan, the answer also warns about the effects of publishing `to`: lost balances,
 /// periods that begin late, and values of the plan that are hidden by values set with commands.
-fn compare_plans(cx: &Context, from: &ParsedPlan, to: &ParsedPlan) -> v1::DiffPlansResponse {
+fn compare_plans(cx: &Context, from: &Plan, to: &Plan) -> v1::DiffPlansResponse {
     let changes = from.diff(to).into_iter();
     let changes = changes
         .map(|change| v1::PlanChange { path: change.path, before: change.before, after: change.after })
         .collect();
-    let differences =
-        v1::DiffPlansResponse { same_content: from.has_same_meaning(to), changes, ..Default::default() };
+    let differences = v1::DiffPlansResponse { same_content: from == to, changes, ..Default::default() };
     let now_ms = cx.now_ms();
     let effects = cx.replica().read(|book| {
-        let is_active = book.plan().is_some_and(|published| published.plan == *from.plan());
-        is_active
-            .then(|| (book.losses(to.plan()), book.late_periods(to.plan(), now_ms), book.set_by_commands()))
+        let is_active = book.plan().is_some_and(|published| *published.plan == *from);
+        is_active.then(|| (book.losses(to), book.late_periods(to, now_ms), book.set_by_commands()))
     });
     let Some((losses, late_periods, overrides)) = effects else { return differences };
     let late_periods = late_periods
         .into_iter()
         .map(|(limit, begins_at_ms)| encode_late_period(limit.to_string(), begins_at_ms));
-    let hidden = overrides.hide(from.plan(), to.plan());
+    let hidden = overrides.hide(from, to);
     v1::DiffPlansResponse {
         losses: losses.iter().map(v1::LimitLoss::from).collect(),
         hidden_amounts: hidden.amounts.iter().map(Into::into).collect(),

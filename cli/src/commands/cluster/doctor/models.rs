@@ -42,7 +42,7 @@ async fn read(client: &Client) -> Result<UnlistedModelSubjects, CallError> {
         return Ok(UnlistedModelSubjects::default());
     };
     // Use the newest rules version even if it is not active yet, so that an operator can act before `upgrade finish`.
-    let policy = Policy::for_document(Arc::new(plan), &document, RULES_VERSION_MAX);
+    let policy = Policy::for_plan(Arc::new(plan), RULES_VERSION_MAX);
     let mut amounts = Vec::new();
     for limit in policy.plan().limits.iter().filter(|limit| limit.scope.model) {
         let filter = v1::LimitSubject { limit: limit.id.to_string(), ..Default::default() };

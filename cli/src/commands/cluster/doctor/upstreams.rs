@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::{CallError, Client, v1};
-use holdfast_ledger::plan::{Plan, PlanExtension};
+use holdfast_ledger::plan::Plan;
 use holdfast_proto::convert::labels::subject_flags;
 
 use super::Observations;
@@ -53,9 +53,8 @@ pub async fn find_full_balances(settings: &Settings) -> Outcome<FullBalances> {
 async fn read(client: &Client) -> Result<FullBalances, CallError> {
     let document = if_there(client.plan(None).await)?.map(|answer| answer.document).unwrap_or_default();
     let Ok(plan) = Plan::parse(&document) else { return Ok(FullBalances::default()) };
-    let extension = PlanExtension::read(&plan, &document);
     let is_quota = |line: &v1::QuotaLine| {
-        extension.limits.iter().any(|(id, limit)| id.as_str() == line.limit_id && !limit.upstreams.is_empty())
+        plan.limits.iter().any(|limit| limit.id.as_str() == line.limit_id && limit.is_upstream_limit())
     };
     let quota = client.quota_global().await?;
     let mut full =

@@ -3,15 +3,17 @@
 use std::io::BufRead;
 use std::path::PathBuf;
 
-use holdfast_client::admission::engine::policy::{ModelSettings, PriceList, resolve};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_gateway::llm::{Body, Form, bill_of_answer};
 use holdfast_ledger::Plan;
-use holdfast_ledger::plan::{Bill, BillItem, PlanExtension};
+use holdfast_ledger::plan::{Bill, BillItem};
+use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_proto::money::decimal;
 use holdfast_proto::usage::GUESSED_PRICE;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
+use std::sync::Arc;
 
 use crate::commands::limits::plan::{read_document, wrong_document};
 use crate::failure::{Failure, Outcome};
@@ -41,12 +43,10 @@ struct Call {
 pub fn run(settings: &Settings, args: &Cost) -> Outcome {
     let text = read_document(&args.plan)?;
     let plan = Plan::parse(&text).map_err(|problems| wrong_document(&args.plan, &problems))?;
-    let (Some(book), Some(currency)) = (&plan.prices, &plan.currency) else {
+    let (Some(_), Some(currency)) = (&plan.prices, plan.currency.clone()) else {
         return Err(Failure::failed(format!("{} has no prices", args.plan.display())));
     };
-    let extension = PlanExtension::read(&plan, &text);
-    let book = book.at(crate::prices::now_ms());
-    let book = PriceList::new(&book, &extension).for_bills(Some(currency));
+    let policy = Arc::new(Policy::for_plan(Arc::new(plan), RULES_VERSION_MAX)).at(crate::prices::now_ms());
     for (index, line) in std::io::stdin().lock().lines().enumerate() {
         let line_failure =
             |problem: String| Failure::failed(format!("line {} of standard input: {problem}", index + 1));
@@ -55,7 +55,7 @@ pub fn run(settings: &Settings, args: &Cost) -> Outcome {
         if line.is_empty() {
             continue;
         }
-        let bill = calculate_bill(&book, line).map_err(line_failure)?;
+        let bill = calculate_bill(&policy, line).map_err(line_failure)?;
         let item =
             |item: &BillItem| json!({"name": item.name, "quantity": item.quantity, "price": item.price});
         let micros = bill.cost();
@@ -78,15 +78,15 @@ pub fn run(settings: &Settings, args: &Cost) -> Outcome {
     Ok(())
 }
 
-fn calculate_bill(book: &PriceList<'_>, line: &str) -> Result<Bill, String> {
+fn calculate_bill(policy: &Policy, line: &str) -> Result<Bill, String> {
     let format_hint = r#"write {"model": "NAME", "answer": {"usage": …}}"#;
     let call: Call = serde_json::from_str(line).map_err(|error| format!("{error}; {format_hint}"))?;
-    if resolve(book, &ModelSettings::default(), &call.model).price.is_none() {
+    if policy.price(&call.model).is_none() {
         return Err(format!("the plan has no price for the model {:?}", call.model));
     }
     let request = call.request.map_or_else(|| Body::parse(b"{}"), Ok).map_err(|error| error.to_string())?;
     let bill = bill_of_answer(
-        book,
+        policy,
         call.form.unwrap_or(Form::Chat),
         (&call.model, &call.upstream),
         &request,

@@ -3,10 +3,9 @@
 //! of the plain entry would not change them.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::{
-    ModelSettings, PriceList, find_plain_entry, resolve, strip_date,
-};
+use holdfast_client::admission::engine::policy::{ModelSettings, find_plain_entry, resolve, strip_date};
 use holdfast_ledger::plan::Price;
 
 use super::{ChosenPrices, Target};
@@ -15,7 +14,6 @@ impl ChosenPrices {
     /// Leaves out the dated entries that the target does not need, and notes them as `obsolete`.
     pub(super) fn trim_dated_entries(&mut self, target: Option<&Target>) {
         let active = target.and_then(|target| target.plan.prices.as_ref());
-        let extension = target.map(|target| target.extension.clone()).unwrap_or_default();
         self.complete_plain_entries();
         // The prices that the plan would have after the import. Each removal is tried on this copy.
         let mut merged = active.cloned().unwrap_or_default();
@@ -23,7 +21,7 @@ impl ChosenPrices {
         let mut obsolete = BTreeSet::new();
         for (dated, price) in self.book.models.clone() {
             // Only the exact name has a final price, so neither the plain entry nor a pattern can replace it.
-            if extension.prices.get(&dated).is_some_and(|keys| keys.is_final) {
+            if active.and_then(|book| book.models.get(&dated)).is_some_and(|price| price.is_final) {
                 continue;
             }
             let Some((plain, plain_price)) =
@@ -36,8 +34,7 @@ impl ChosenPrices {
             // Gateways may mistake a dated entry with its own price for a copy of the plain entry. Such a price is
             // stored under a pattern (`NAME*`), which never counts as a copy.
             let needs_pattern = merged.models.contains_key(&pattern)
-                || (!repeats_plain
-                    && find_plain_entry(&PriceList::new(&merged, &extension), &dated).is_some());
+                || (!repeats_plain && find_plain_entry(&merged, &dated).is_some());
             // The entry that must give the dated name its price once its own entry is gone.
             let successor = if needs_pattern { pattern.clone() } else { plain.clone() };
             if needs_pattern {
@@ -48,8 +45,7 @@ impl ChosenPrices {
             if needs_pattern || repeats_plain {
                 merged.models.remove(&dated);
                 // Keep the entry if, without it, another pattern in the plan would match the dated name.
-                let resolved =
-                    resolve(&PriceList::new(&merged, &extension), &ModelSettings::default(), &dated);
+                let resolved = resolve(&merged, &ModelSettings::default(), &dated);
                 if resolved.key == Some(successor) {
                     obsolete.insert(dated);
                 } else {
@@ -75,9 +71,10 @@ impl ChosenPrices {
                 && has_options(&price)
                 && !has_options(plain_price)
             {
-                *plain_price = price;
+                let output_max = plain_price.output_max.or(price.output_max);
+                *plain_price = Arc::new(Price { output_max, ..Price::clone(&price) });
                 let mut line = self.lines[&dated].with_key(plain);
-                line.output_max = self.lines[plain].output_max.or(line.output_max);
+                line.output_max = output_max;
                 self.lines.insert(plain.to_owned(), line);
             }
         }
@@ -88,6 +85,6 @@ impl ChosenPrices {
 fn has_same_rates(one: &Price, other: &Price) -> bool {
     one.classes() == other.classes()
         && one.above == other.above
-        && one.rates().eq(other.rates())
+        && one.quantities == other.quantities
         && one.later == other.later
 }

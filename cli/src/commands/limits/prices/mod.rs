@@ -9,12 +9,13 @@ mod update;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::strip_date;
 use holdfast_gateway::review::edit::without_entries;
 use holdfast_ledger::Plan;
 use holdfast_ledger::limits::{PLAN_BYTES_MAX, PRICES_PER_PLAN_MAX};
-use holdfast_ledger::plan::{PlanExtension, PriceBook, pattern_of};
+use holdfast_ledger::plan::{Price, PriceBook, pattern_of};
 use holdfast_ledger::rules::{DATED_PRICES, RULES_VERSION_MAX};
 use serde_json::json;
 
@@ -313,7 +314,6 @@ struct Target {
     path: PathBuf,
     document: String,
     plan: Plan,
-    extension: PlanExtension,
 }
 
 impl Target {
@@ -326,8 +326,7 @@ impl Target {
 
     fn parse(path: &Path, document: String) -> Outcome<Target> {
         let plan = Plan::parse(&document).map_err(|_| wrong_document(path, &problems(&document)))?;
-        let extension = PlanExtension::read(&plan, &document);
-        Ok(Target { path: path.to_owned(), document, plan, extension })
+        Ok(Target { path: path.to_owned(), document, plan })
     }
 
     /// How many models in the plan are not among `models`.
@@ -347,13 +346,18 @@ impl Target {
         let mut expected_plan = self.plan.clone();
         let expected_prices = expected_plan.prices.get_or_insert_default();
         lines.retain(|name, line| {
+            let Some(listed) = book.models.get(name) else { return true };
             // No list has `final`, and some lack a model's maximum.
-            let before = self.extension.prices.get(name).copied().unwrap_or_default();
-            line.is_final = before.is_final;
-            line.output_max = line.output_max.or(before.output_max);
-            line.output_max != before.output_max || expected_prices.models.get(name) != book.models.get(name)
+            let before = expected_prices.models.get(name);
+            line.is_final = before.is_some_and(|price| price.is_final);
+            line.output_max = line.output_max.or(before.and_then(|price| price.output_max));
+            let price = Arc::new(Price {
+                is_final: line.is_final,
+                output_max: line.output_max,
+                ..Price::clone(listed)
+            });
+            expected_prices.models.insert(name.clone(), Arc::clone(&price)) != Some(price)
         });
-        expected_prices.models.extend(book.models.clone());
         expected_prices.models.retain(|key, _| !obsolete.contains(key));
         let currency_line = match expected_plan.currency.replace(currency.to_owned()) {
             Some(_) => String::new(),

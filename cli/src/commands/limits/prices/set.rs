@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::Path;
 
-use holdfast_client::admission::engine::policy::{ModelSettings, PriceList, resolve};
+use holdfast_client::admission::engine::policy::{ModelSettings, resolve};
 use holdfast_gateway::review::Review;
 use holdfast_ledger::ids::ModelName;
-use holdfast_ledger::plan::PlanExtension;
 use holdfast_ledger::{Plan, Unit};
 use holdfast_proto::json;
 
@@ -65,12 +64,11 @@ pub async fn run(settings: &Settings, args: Set) -> Outcome {
     }
 
     // Codex offers a web search in each request, and a gateway refuses a tool without a price. One's own server has no such fee.
-    let is_own_model = target.plan.prices.as_ref().is_none_or(|book| {
-        let extension = PlanExtension::read(&target.plan, &target.document);
-        resolve(&PriceList::new(book, &extension), &ModelSettings::default(), args.model.as_str())
-            .price
-            .is_none()
-    });
+    let is_own_model = target
+        .plan
+        .prices
+        .as_ref()
+        .is_none_or(|book| resolve(book, &ModelSettings::default(), args.model.as_str()).price.is_none());
     if is_own_model {
         values.insert("each".to_owned(), "{ web_search_requests: 0 }".to_owned());
     }

@@ -1,7 +1,7 @@
 //! Chooses the plan with which `holdfast up` begins.
 
 use holdfast_client::{CallError, Client, v1};
-use holdfast_ledger::plan::ParsedPlan;
+use holdfast_ledger::Plan;
 
 use crate::commands::limits::plan::first;
 
@@ -24,9 +24,8 @@ pub async fn publish(client: &Client, chosen: Option<PlanKind>) -> Result<PlanKi
     let list = client.plans().await?;
     if !list.plans.is_empty() {
         let document = client.plan(None).await?.document;
-        let is_for_api = ParsedPlan::parse(&document).is_ok_and(|parsed| {
-            holdfast_gateway::review::is_for_ordinary_api(parsed.plan(), parsed.extension())
-        });
+        let is_for_api =
+            Plan::parse(&document).is_ok_and(|plan| holdfast_gateway::review::is_for_ordinary_api(&plan));
         let active = if is_for_api { PlanKind::Api } else { PlanKind::Llm };
         if chosen.is_none_or(|chosen| chosen == active) {
             return Ok(active);

@@ -12,7 +12,7 @@ use holdfast_proto::ledger::ids::{LimitId, ModelName};
 use holdfast_proto::ledger::plan::{Limit, Plan, PriceBook, pattern_matches, pattern_of};
 use holdfast_proto::ledger::record::FreezeScope;
 
-use super::{ModelNames, ModelSettings, NamedRequest, Policy, PriceList, PriceSource, resolve};
+use super::{ModelNames, ModelSettings, NamedRequest, Policy, PriceSource, resolve};
 
 /// The error if a request's models have different limits. Only one of them answers, so a limit would miss the request, or
 /// count it wrongly.
@@ -277,9 +277,7 @@ pub fn list_freeze_scopes(plan: Option<&Plan>, scope: &FreezeScope) -> Vec<Freez
 
 /// The listed name of a model, and those of its spellings that limits and routes name.
 fn list_counted_names(plan: &Plan, model: &str) -> BTreeSet<String> {
-    // The copies are for senders that know no `final` either.
-    let book = plan.prices.as_ref().map(PriceList::from_book);
-    let listed_name = |name: &str| resolve(book.as_ref()?, &ModelSettings::default(), name).listed;
+    let listed_name = |name: &str| resolve(plan.prices.as_ref()?, &ModelSettings::default(), name).listed;
     let Some(listed) = listed_name(model) else { return BTreeSet::new() };
     let models_in_limits = plan.limits.iter().flat_map(|limit| &limit.matches.model);
     let named = models_in_limits.chain(plan.routes.iter().flat_map(|route| &route.matches.model));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
-use holdfast_proto::ledger::plan::ParsedPlan;
+use holdfast_proto::ledger::plan::Plan;
 use holdfast_proto::ledger::rules::RULES_FLOOR;
 use holdfast_proto::people::PERSON_EVENT;
 use tokio::sync::watch;
@@ -301,14 +301,8 @@ async fn read_plan(
     // Read this after the plan, since a new cluster gets its rules version only with its first command.
     let rules_version = read_rules_version(client).await?;
     let make_policy =
-        |generation: u64, parsed: ParsedPlan, unreadable: Option<UnreadablePlan>, records: TenantRecords| {
-            Policy {
-                generation,
-                unreadable,
-                records,
-                extension: Arc::clone(parsed.extension()),
-                ..Policy::for_plan(Arc::clone(parsed.plan()), rules_version)
-            }
+        |generation: u64, plan: Arc<Plan>, unreadable: Option<UnreadablePlan>, records: TenantRecords| {
+            Policy { generation, unreadable, records, ..Policy::for_plan(plan, rules_version) }
         };
     let generation = published.head.as_ref().map_or(0, |head| head.generation);
     let problem = match parse(published.document, supports).await {
@@ -344,19 +338,19 @@ async fn read_rules_version(client: &Client) -> Result<u32, String> {
 }
 
 /// Parses a published plan on a blocking thread. A large plan takes too long for a thread that serves requests.
-pub async fn parse_plan(document: String) -> Result<ParsedPlan, String> {
-    tokio::task::spawn_blocking(move || ParsedPlan::parse(&document))
+pub async fn parse_plan(document: String) -> Result<Arc<Plan>, String> {
+    tokio::task::spawn_blocking(move || Plan::parse(&document).map(Arc::new))
         .await
         .map_err(|error| error.to_string())?
         .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
 }
 
 /// Reads a plan. Fails if it needs a later rules version than `supports`.
-async fn parse(document: String, supports: u32) -> Result<ParsedPlan, String> {
-    let parsed = parse_plan(document).await?;
-    match &parsed.plan().needs.0 {
+async fn parse(document: String, supports: u32) -> Result<Arc<Plan>, String> {
+    let plan = parse_plan(document).await?;
+    match &plan.needs.0 {
         Some(need) if need.rules_version > supports => Err(need.to_string()),
-        _ => Ok(parsed),
+        _ => Ok(plan),
     }
 }
 

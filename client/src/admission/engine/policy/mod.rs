@@ -20,8 +20,8 @@ use holdfast_proto::ledger::answer::LABEL_NAMES_FIELD;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName, RouteName, TenantId};
 use holdfast_proto::ledger::plan::{
-    Audience, Emergency, LabelSource, Level, Limit, OnUnavailable, ParsedPlan, Plan, PlanExtension, Price,
-    PriceBook, Rollout, Route, Rule, TenantRecord,
+    Audience, Emergency, LabelSource, Level, Limit, OnUnavailable, Plan, Price, PriceBook, Rollout, Route,
+    Rule, TenantRecord,
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::rules::{BUDGET_HOLDS, IDS_SECRET, STATED_MONEY};
@@ -42,8 +42,8 @@ pub use self::models::AllowedModels;
 use self::models::KnownModel;
 pub use self::names::{ModelNames, NamedRequest};
 pub use self::prices::{
-    NameForms, PriceList, PriceSource, ResolvedModel, find_plain_entry, is_free, is_router_name, resolve,
-    strip_date, sum_token_prices,
+    NameForms, PriceSource, ResolvedModel, find_plain_entry, is_free, is_router_name, resolve, strip_date,
+    sum_token_prices,
 };
 use self::records::TenantRecords;
 use crate::admission::engine::limits::PRICES_CACHED_MAX;
@@ -55,7 +55,6 @@ pub struct Policy {
     /// The generation of the plan.
     generation: u64,
     plan: Arc<Plan>,
-    extension: Arc<PlanExtension>,
     /// A cache by model name, since a lookup may compare thousands of price entries. It is valid only for this `plan`
     /// and these `model_settings`.
     known_models: Arc<Cache<String, Arc<KnownModel>>>,
@@ -93,13 +92,11 @@ fn empty_cache() -> Arc<Cache<String, Arc<KnownModel>>> {
 }
 
 impl Policy {
-    /// The policy of a plan alone, for programs that follow no ledger. It has no aliases, no records that commands have set,
-    /// and no [`PlanExtension`].
+    /// The policy of a plan alone, for programs that follow no ledger. It has no aliases, and no records that commands have set.
     pub fn for_plan(plan: Arc<Plan>, rules_version: u32) -> Policy {
         Policy {
             generation: 1,
             plan,
-            extension: Arc::default(),
             known_models: empty_cache(),
             model_settings: Arc::default(),
             later_prices: None,
@@ -110,34 +107,15 @@ impl Policy {
         }
     }
 
-    /// As [`Policy::for_plan`], with all keys of the document that `plan` was parsed from.
-    pub fn for_document(plan: Arc<Plan>, document: &str, rules_version: u32) -> Policy {
-        let extension = Arc::new(PlanExtension::read(&plan, document));
-        Policy { extension, ..Policy::for_plan(plan, rules_version) }
-    }
-
     /// This policy with another generation of the plan.
-    pub fn with_parsed_plan(&self, generation: u64, parsed: &ParsedPlan) -> Policy {
-        let plan = Arc::clone(parsed.plan());
-        let extension = Arc::clone(parsed.extension());
-        Policy {
-            generation,
-            plan,
-            extension,
-            known_models: empty_cache(),
-            later_prices: None,
-            ..self.clone()
-        }
+    pub fn with_plan(&self, generation: u64, plan: Arc<Plan>) -> Policy {
+        Policy { generation, plan, known_models: empty_cache(), later_prices: None, ..self.clone() }
     }
 
     #[cfg(test)]
     #[allow(clippy::unwrap_used)]
     pub fn from_plan_text(plan: &str) -> Policy {
-        Policy::for_document(
-            Arc::new(Plan::parse(plan).unwrap()),
-            plan,
-            holdfast_proto::ledger::rules::RULES_FLOOR,
-        )
+        Policy::for_plan(Arc::new(Plan::parse(plan).unwrap()), holdfast_proto::ledger::rules::RULES_FLOOR)
     }
 
     /// The generation of the plan.
@@ -150,19 +128,14 @@ impl Policy {
         Arc::clone(&self.plan)
     }
 
-    /// What the document of the plan says beyond the plan.
-    pub fn extension(&self) -> &PlanExtension {
-        &self.extension
-    }
-
     /// Whether a limit with `wait_max` may count a request.
     pub fn may_wait(&self, request: &NamedRequest) -> bool {
-        self.limits_for(request).any(|limit| self.wait_max_ms(&limit.id).is_some())
+        self.limits_for(request).any(|limit| limit.wait_max_ms().is_some())
     }
 
     /// How long a request may wait for a limit, ms. `None`: the limit refuses at once.
     pub fn wait_max_ms(&self, limit: &LimitId) -> Option<u64> {
-        self.extension.wait_max_ms(&self.plan, limit)
+        self.plan.wait_max_ms(limit)
     }
 
     /// Whether a budget may count a request, and can hold its worst case.

@@ -10,7 +10,7 @@ use holdfast_proto::ledger::plan::{ModelList, Plan, Price};
 
 use super::names::list_names;
 use super::prices::strip_snapshot;
-use super::{ModelSettings, NamedRequest, Policy, PriceList, ResolvedModel, empty_cache, resolve};
+use super::{ModelSettings, NamedRequest, Policy, ResolvedModel, empty_cache, resolve};
 
 /// What the policy caches about a provider's model.
 #[derive(Debug)]
@@ -89,19 +89,19 @@ impl Policy {
             return known;
         }
         let resolved = Arc::new(self.resolve_uncached(model));
-        let names = list_names(self.price_list(), &self.model_settings, model, &resolved);
+        let names = list_names(self.prices(), &self.model_settings, model, &resolved);
         let known = Arc::new(KnownModel { resolved, names });
         self.known_models.insert(model.to_owned(), Arc::clone(&known));
         known
     }
 
-    fn price_list(&self) -> Option<PriceList<'_>> {
-        let list = PriceList::new(self.prices()?, &self.extension);
-        Some(list.for_bills(self.plan.currency.as_deref()))
-    }
-
     fn resolve_uncached(&self, model: &str) -> ResolvedModel {
-        self.price_list().map(|book| resolve(&book, &self.model_settings, model)).unwrap_or_default()
+        let Some(book) = self.prices() else { return ResolvedModel::default() };
+        let mut resolved = resolve(book, &self.model_settings, model);
+        if let Some(currency) = &self.plan.currency {
+            resolved.add_makers_terms(model, currency);
+        }
+        resolved
     }
 
     /// The price of a provider's model, if the plan has one.

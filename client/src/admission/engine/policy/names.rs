@@ -8,11 +8,11 @@ use std::ops::{Deref, DerefMut};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::limits::OTHER_NAMES_BYTES_MAX;
-use holdfast_proto::ledger::plan::Match;
+use holdfast_proto::ledger::plan::{Match, PriceBook};
 use holdfast_proto::ledger::{Amounts, OtherNames};
 
 use super::prices::list_entries;
-use super::{ModelSettings, Policy, PriceList, ResolvedModel};
+use super::{ModelSettings, Policy, ResolvedModel};
 use crate::core::wallet::NamedSubject;
 
 /// The names that a reservation has for its models.
@@ -71,12 +71,12 @@ impl DerefMut for NamedRequest {
 /// The names of a provider's model: its own, its listed name, and the price entries that are forms of it. Each is followed by its
 /// aliases.
 pub(super) fn list_names(
-    book: Option<PriceList<'_>>,
+    book: Option<&PriceBook>,
     settings: &ModelSettings,
     model: &str,
     resolved: &ResolvedModel,
 ) -> Vec<ModelName> {
-    let entries = book.as_ref().map(|book| list_entries(book, model)).unwrap_or_default();
+    let entries = book.map(|book| list_entries(book, model)).unwrap_or_default();
     let mut names: Vec<ModelName> = Vec::new();
     for spelling in std::iter::once(model).chain(resolved.listed.as_deref()).chain(entries) {
         for name in std::iter::once(spelling).chain(settings.aliases_of(spelling)) {

@@ -77,7 +77,7 @@ impl ShardReservation {
             id: *id,
             request: request.clone(),
             labels: labels.clone(),
-            wording: policy.extension().wording.clone(),
+            wording: policy.plan().wording.clone(),
             counted: policy.plan().accept_labels(labels).unwrap_or_default(),
             key: key.clone(),
             subject: Subject { tenant, user, route: route.name.clone() },

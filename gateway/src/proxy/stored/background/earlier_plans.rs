@@ -6,13 +6,13 @@ use std::sync::{Arc, Weak};
 use holdfast_client::CallError;
 use holdfast_client::admission::engine::Admission;
 use holdfast_client::admission::engine::policy::{Policy, parse_plan};
-use holdfast_proto::ledger::plan::{ParsedPlan, Plan};
+use holdfast_proto::ledger::plan::Plan;
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 
 use crate::limits::{EARLIER_PLANS_CACHED_MAX, RECONCILE_INTERVAL};
 
-type PlansByGeneration = Cache<u64, Arc<ParsedPlan>>;
+type PlansByGeneration = Cache<u64, Arc<Plan>>;
 
 /// Plans that are no longer active. After a restart, many tasks need the same one.
 pub(super) struct EarlierPlans(Mutex<Option<CachedPlans>>);
@@ -49,7 +49,7 @@ impl EarlierPlans {
             .get_or_insert_async(&generation, read_plan(admission, generation))
             .await
         {
-            Ok(plan) => Some(Arc::new(active.with_parsed_plan(generation, &plan))),
+            Ok(plan) => Some(Arc::new(active.with_plan(generation, plan))),
             Err(error) => {
                 tracing::warn!(
                     generation,
@@ -62,7 +62,7 @@ impl EarlierPlans {
     }
 }
 
-async fn read_plan(admission: &Admission, generation: u64) -> Result<Arc<ParsedPlan>, String> {
+async fn read_plan(admission: &Admission, generation: u64) -> Result<Arc<Plan>, String> {
     let published = loop {
         match admission.client().plan(Some(generation)).await.map_err(CallError::without_access) {
             Err(CallError::Unavailable(_) | CallError::Unknown(_)) => {
@@ -71,5 +71,5 @@ async fn read_plan(admission: &Admission, generation: u64) -> Result<Arc<ParsedP
             answered => break answered.map_err(|error| error.to_string())?,
         }
     };
-    parse_plan(published.document).await.map(Arc::new)
+    parse_plan(published.document).await
 }

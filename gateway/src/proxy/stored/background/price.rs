@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 /// applies.
 type Quantities = BTreeMap<String, (u64, bool)>;
 
+/// The key of [`Price::input_max`] among the quantities. No quantity has a space in its name.
+const INPUT_MAX: &str = "input max";
+
 /// A [`Price`] in the journal. An earlier release ignores the fields that may be absent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StoredPrice {
@@ -35,6 +38,7 @@ impl StoredPrice {
                 .quantities
                 .iter()
                 .map(|(name, rate)| (name.clone(), (rate.per_million, rate.is_fixed)))
+                .chain(price.input_max.map(|tokens| (INPUT_MAX.to_owned(), (tokens, false))))
                 .collect()
         };
         let with_quantities = price.above.iter().filter(|(_, price)| !price.quantities.is_empty());
@@ -81,7 +85,13 @@ fn table(classes: [u64; 8], quantities: Option<&Quantities>) -> Price {
         cache_write_hour,
         audio_input,
         audio_output,
-        quantities: quantities.into_iter().flatten().map(rate).collect(),
+        quantities: quantities
+            .into_iter()
+            .flatten()
+            .filter(|(name, _)| *name != INPUT_MAX)
+            .map(rate)
+            .collect(),
+        input_max: quantities.and_then(|quantities| quantities.get(INPUT_MAX)).map(|(tokens, _)| *tokens),
         ..Price::default()
     }
 }

@@ -117,7 +117,7 @@ fn input_max(line: &ParsedRequest, policy: &Policy) -> Result<u64, ErrorAnswer> 
     let mut models =
         line.model.iter().map(|model| model.as_str()).chain(line.other_models.iter().map(String::as_str));
     models.try_fold(0, |longest: u64, model| {
-        let known = policy.price(model).and_then(|price| price.input_max());
+        let known = policy.price(model).and_then(|price| price.input_max);
         known.map(|tokens| tokens.max(longest)).ok_or_else(|| {
             prices::missing_price_error(format!(
                 "the request names stored content or a document by id or URL, and the plan's price of {:?} has no input_max to hold for it; \

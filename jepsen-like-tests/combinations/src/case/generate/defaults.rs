@@ -42,7 +42,7 @@ fn describe_first_plan(setup: &mut Setup, team_micros: u64) {
     let plan = Plan::parse(FIRST_PLAN).expect("the first plan is valid");
     let prices = plan.prices.expect("the first plan has prices").models;
     setup.routes.min_tokens = plan.routes[0].min_tokens.unwrap_or(0);
-    setup.input_max = Model::ALL.iter().filter_map(|model| prices[model.name()].input_max()).max();
+    setup.input_max = Model::ALL.iter().filter_map(|model| prices[model.name()].input_max).max();
     for model in Model::ALL {
         let price = &prices[model.name()];
         setup.prices.insert(model, Price { input: price.input, cached: price.cached, output: price.output });

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use holdfast_ledger::Book;
 use holdfast_ledger::ids::{TenantId, UserId};
 use holdfast_ledger::labels::LineageId;
-use holdfast_ledger::plan::{CLASSES, Plan, PlanExtension, TokenWeights};
+use holdfast_ledger::plan::{CLASSES, OtherNames, Plan, TokenWeights};
 use holdfast_ledger::unit::Unit;
 use holdfast_proto::usage::{Selector, is, read_row};
 use holdfast_proto::{Failure, FieldError, v1};
@@ -75,11 +75,11 @@ impl RateList {
                     balances.entry(Arc::new(key)).or_default();
                 }
             }
-            Some((Arc::clone(&book.plan()?.plan), Arc::clone(book.plan_extension()?)))
+            Some(Arc::clone(&book.plan()?.plan))
         });
         let mut answer =
             v1::SearchRatesResponse { at_ms: self.at_ms, window_ms: RATE_WINDOW_MS, rates: Vec::new() };
-        let Some((plan, extension)) = plan.filter(|_| !balances.is_empty()) else { return Ok(answer) };
+        let Some(plan) = plan.filter(|_| !balances.is_empty()) else { return Ok(answer) };
 
         // Keeps the longest lines, and then the fullest balances.
         let mut rates = Vec::from_iter(
@@ -97,10 +97,10 @@ impl RateList {
 
         self.count_running(cx, &mut balances);
         answer.window_ms = self.visit_recent_requests(reader, selector, |row| {
-            for (key, parts) in balances.iter_mut().filter(|(key, _)| has_used(row, key, &plan, &extension)) {
+            for (key, parts) in balances.iter_mut().filter(|(key, _)| has_used(row, key, &plan)) {
                 let part = parts.entry((row.tenant.clone(), row.user.clone())).or_default();
                 part.ended += 1;
-                let weights = extension.limits.get(&key.limit).map(|limit| limit.counts).unwrap_or_default();
+                let weights = plan.limit(&key.limit).map(|limit| limit.counts).unwrap_or_default();
                 part.tokens = part.tokens.saturating_add(weigh_tokens(row, weights));
             }
         })?;
@@ -135,15 +135,15 @@ impl RateList {
             quota.apply_wording(book.wording());
             let is_visible = sees_balance(permissions, key);
             let (refill, refill_ms) = book.find_refill(key, self.at_ms).filter(|_| is_visible).unzip();
-            let planned = book.plan_extension()?.limits.get(&key.limit).filter(|_| is_visible);
+            let limit = book.plan()?.plan.limit(&key.limit)?;
             Some(v1::Rate {
                 refill,
                 refill_ms,
-                upstreams: planned.map(|limit| limit.upstreams.clone()).unwrap_or_default(),
+                upstreams: if is_visible { limit.upstreams().to_vec() } else { Vec::new() },
                 subject: Some(key.as_ref().into()),
                 quota: is_visible.then_some(quota),
-                is_quota: book.plan()?.plan.limit(&key.limit)?.is_upstream_limit(),
-                wait_max_ms: book.plan_extension()?.wait_max_ms(&book.plan()?.plan, &key.limit).unwrap_or(0),
+                is_quota: limit.is_upstream_limit(),
+                wait_max_ms: limit.wait_max_ms().unwrap_or(0),
                 ..Default::default()
             })
         })
@@ -219,7 +219,7 @@ fn sees_balance(permissions: Permissions<'_>, key: &LineageId) -> bool {
 }
 
 /// Whether the request of a row has counted on a balance. An attempt has no row, so for a quota the row's upstream decides.
-fn has_used(row: &v1::UsageRow, key: &LineageId, plan: &Plan, extension: &PlanExtension) -> bool {
+fn has_used(row: &v1::UsageRow, key: &LineageId, plan: &Plan) -> bool {
     let (upstream, answered_model) =
         row.details.as_ref().map_or(("", ""), |details| (details.upstream.as_str(), details.model.as_str()));
     let models = [row.model.as_str(), answered_model];
@@ -234,7 +234,7 @@ fn has_used(row: &v1::UsageRow, key: &LineageId, plan: &Plan, extension: &PlanEx
     let has_leg =
         || row.receipt.iter().flat_map(|receipt| &receipt.legs).any(|leg| leg.limit == key.limit.as_str());
     let is_quota_of = |model| {
-        extension.upstream_limits(plan, upstream, Some(model)).any(|(limit, _)| limit.id == key.limit)
+        plan.upstream_limits(upstream, Some(model), OtherNames::none()).any(|limit| limit.id == key.limit)
     };
     has_names && (has_leg() || (!upstream.is_empty() && models.into_iter().any(is_quota_of)))
 }

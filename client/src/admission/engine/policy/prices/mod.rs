@@ -4,7 +4,6 @@
 //! Each key of the price book is an *entry* (an exact name) or a *pattern* (ending in `*`).
 
 mod forms;
-mod list;
 mod makers;
 mod routers;
 #[cfg(test)]
@@ -18,7 +17,6 @@ use holdfast_proto::ledger::plan::{
 };
 
 pub use self::forms::{NameForms, strip_date};
-pub use self::list::PriceList;
 pub use self::routers::is_router_name;
 pub use self::twins::find_plain_entry;
 use super::ModelSettings;
@@ -75,14 +73,20 @@ impl ResolvedModel {
         self.price.as_deref().map_or(0, sum_token_prices)
     }
 
-    fn with_key(book: &PriceList<'_>, key: &str, source: PriceSource) -> ResolvedModel {
+    /// Adds what the maker of the model `name` charges with all its models.
+    pub(super) fn add_makers_terms(&mut self, name: &str, currency: &str) {
+        let names: Vec<&str> = std::iter::once(name).chain(self.key.as_deref()).collect();
+        self.price = self.price.take().map(|price| makers::add_terms(price, &names, currency));
+    }
+
+    fn with_key(book: &PriceBook, key: &str, source: PriceSource) -> ResolvedModel {
         let price = book.models.get(key).cloned();
         ResolvedModel { price, key: Some(key.to_owned()), source, ..ResolvedModel::default() }
     }
 }
 
 /// Finds the price of a provider's model.
-pub fn resolve(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> ResolvedModel {
+pub fn resolve(book: &PriceBook, settings: &ModelSettings, name: &str) -> ResolvedModel {
     let direct = look_up(book, settings, name);
     let aliases = settings.aliases_of(name).map(|alias| look_up(book, settings, alias));
     let priced_aliases =
@@ -126,17 +130,13 @@ pub fn resolve(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Re
     // Azure ignores the case of a deployment's name.
     let is_own_entry = |key: &&str| key.eq_ignore_ascii_case(&own_key);
     let own_entry = resolved.key.as_deref().filter(is_own_entry);
-    resolved.is_final =
-        resolved.price.is_some() && own_entry.is_some_and(|key| book.extension_of(key).is_final);
+    resolved.is_final = resolved.price.is_some()
+        && own_entry.and_then(|key| book.models.get(key)).is_some_and(|price| price.is_final);
     // A twin may have another maximum than its plain entry, and a reseller's pattern may have none.
     let keys = [Some(&*own_key), resolved.listed.as_deref(), resolved.key.as_deref()];
-    let output_max = keys.into_iter().flatten().find_map(|key| book.extension_of(key).output_max);
+    let output_max = keys.into_iter().flatten().find_map(|key| book.models.get(key)?.output_max);
     resolved.output_max = output_max;
     routers::separate_fee(book, name, &mut resolved);
-    if let Some(currency) = book.billing_currency {
-        let names: Vec<&str> = std::iter::once(name).chain(resolved.key.as_deref()).collect();
-        resolved.price = resolved.price.map(|price| makers::add_terms(price, &names, currency));
-    }
     resolved
 }
 
@@ -151,7 +151,7 @@ pub(super) fn is_guessed(book: &PriceBook, settings: &ModelSettings, key: &str) 
 }
 
 /// The price of a name by the book alone, without aliases.
-fn look_up(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> ResolvedModel {
+fn look_up(book: &PriceBook, settings: &ModelSettings, name: &str) -> ResolvedModel {
     let own_key = pattern_of(name);
     if book.models.contains_key(&*own_key) {
         let plain = find_plain_entry(book, name);
@@ -179,7 +179,7 @@ fn look_up(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Resolv
 }
 
 /// The price of `NAME:latest`, if `NAME` is free. It gets no listed name, since its balances are kept under the whole name.
-fn find_free_entry(book: &PriceList<'_>, name: &str) -> Option<ResolvedModel> {
+fn find_free_entry(book: &PriceBook, name: &str) -> Option<ResolvedModel> {
     let key = pattern_of(name.strip_suffix(LATEST_TAG)?);
     let is_free_entry = book.models.get(&*key).is_some_and(|price| is_free(price));
     is_free_entry.then(|| ResolvedModel::with_key(book, &key, PriceSource::Undated))
@@ -191,7 +191,7 @@ pub(super) fn strip_snapshot(name: &str) -> Option<&str> {
 }
 
 /// The entries that are forms of a name, whatever their price. `NAME-4` and `NAME-4-0` are the same version, so each brings the other.
-pub(super) fn list_entries<'a>(book: &'a PriceList<'_>, name: &str) -> Vec<&'a str> {
+pub(super) fn list_entries<'a>(book: &'a PriceBook, name: &str) -> Vec<&'a str> {
     let forms = NameForms::new(name);
     let keys = || book.models.keys().map(String::as_str);
     let mut entries: Vec<&str> = keys().filter(|key| is_entry_of(key, &forms)).collect();
@@ -207,7 +207,7 @@ pub(super) fn list_entries<'a>(book: &'a PriceList<'_>, name: &str) -> Vec<&'a s
 
 /// The longest entry that is a form of the name, and may give it its price. Only a date may lead to a free entry: `llama3` on one's
 /// own server is free, but `together/llama3` is not.
-fn find_entry<'a>(book: &'a PriceList<'_>, name: &str, forms: &NameForms) -> Option<&'a str> {
+fn find_entry<'a>(book: &'a PriceBook, name: &str, forms: &NameForms) -> Option<&'a str> {
     let gives_price = |key: &&str| !is_free(price_of_entry(book, key)) || differs_only_in_date(name, key);
     let entries =
         book.models.keys().map(String::as_str).filter(|key| is_entry_of(key, forms)).filter(gives_price);
@@ -220,13 +220,13 @@ fn is_entry_of(key: &str, forms: &NameForms) -> bool {
 }
 
 /// The price of an entry of the book. For a twin, that of its plain entry.
-fn price_of_entry<'a>(book: &'a PriceList<'_>, key: &str) -> &'a Price {
+fn price_of_entry<'a>(book: &'a PriceBook, key: &str) -> &'a Price {
     &book.models[find_plain_entry(book, key).unwrap_or(key)]
 }
 
 /// The longest entry that is a prefix of the name, followed by an unknown ending such as `[1m]` or `-thinking`. An
 /// ending like `-5` or `.1` does not count: it names a new version, which has its own price.
-fn find_base_entry(book: &PriceList<'_>, name: &str) -> Option<ResolvedModel> {
+fn find_base_entry(book: &PriceBook, name: &str) -> Option<ResolvedModel> {
     let is_ending = |rest: &str| match rest.as_bytes() {
         [b'-' | b'.', next, ..] => !next.is_ascii_digit(),
         [first, ..] => !first.is_ascii_alphanumeric(),
@@ -239,7 +239,7 @@ fn find_base_entry(book: &PriceList<'_>, name: &str) -> Option<ResolvedModel> {
 
 /// The longest pattern that fits the name, or else a form of it. `entry` is the entry of the model, if it has one.
 fn find_pattern<'a>(
-    book: &'a PriceList<'_>,
+    book: &'a PriceBook,
     settings: &ModelSettings,
     name: &str,
     forms: &NameForms,
@@ -259,7 +259,7 @@ fn find_pattern<'a>(
         .max_by_key(|pattern| (pattern_matches(pattern, name), pattern.len()))
 }
 
-fn resolve_default_price(book: &PriceList<'_>) -> ResolvedModel {
+fn resolve_default_price(book: &PriceBook) -> ResolvedModel {
     match &book.unknown {
         _ if book.models.contains_key(ANY_MODEL) => {
             ResolvedModel::with_key(book, ANY_MODEL, PriceSource::Default)
@@ -279,7 +279,7 @@ fn differs_only_in_date(name: &str, entry: &str) -> bool {
 /// Whether a request without options costs nothing but the fees of its tools, at every upstream.
 pub fn is_free(price: &Price) -> bool {
     price.classes() == [0; 8]
-        && price.rates().all(|(name, rate)| rate.per_million == 0 || name.ends_with("_requests"))
+        && price.quantities.iter().all(|(name, rate)| rate.per_million == 0 || name.ends_with("_requests"))
         && price.tables.iter().all(|(conditions, table)| !conditions.contains_key(UPSTREAM) || is_free(table))
 }
 

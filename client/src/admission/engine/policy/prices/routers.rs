@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use holdfast_proto::ledger::plan::{Price, UnknownPrice};
+use holdfast_proto::ledger::plan::{Price, PriceBook, UnknownPrice};
 
-use super::{PriceList, ResolvedModel, sum_token_prices};
+use super::{ResolvedModel, sum_token_prices};
 
 /// Whether a name is that of a router.
 pub fn is_router_name(name: &str) -> bool {
@@ -14,7 +14,7 @@ pub fn is_router_name(name: &str) -> bool {
 
 /// If the price is only a router's fee, replaces it with a guess for the model that will answer. The guess is held, and it is paid if
 /// that model has no price.
-pub(super) fn separate_fee(book: &PriceList<'_>, name: &str, resolved: &mut ResolvedModel) {
+pub(super) fn separate_fee(book: &PriceBook, name: &str, resolved: &mut ResolvedModel) {
     let Some(fee) = resolved.price.as_deref().filter(|price| price.input > 0 && price.output == 0) else {
         return;
     };

@@ -44,7 +44,7 @@ fn sample() -> PriceBook {
 }
 
 fn input(book: &PriceBook, name: &str) -> Option<u64> {
-    resolve(&PriceList::from_book(book), &ModelSettings::default(), name).price.map(|price| price.input)
+    resolve(book, &ModelSettings::default(), name).price.map(|price| price.input)
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn the_first_source_that_fits_gives_the_price() {
         ("llama3.1:latest", "llama3.1", 8, Spelling, true),
         ("ft:gpt-4o:acme::9b3x", "ft:gpt-4o", 9, Spelling, true),
     ] {
-        let resolved = resolve(&PriceList::from_book(&sample()), &settings, name);
+        let resolved = resolve(&sample(), &settings, name);
         let found = (resolved.listed.as_deref().unwrap_or(""), resolved.price.unwrap().input);
         assert_eq!(
             (found, resolved.source, resolved.is_guess),
@@ -120,7 +120,7 @@ fn the_name_of_another_model_is_no_spelling() {
         "gpt-4o-mini:x/o1-pro",
         "",
     ] {
-        let resolved = resolve(&PriceList::from_book(&sample()), &ModelSettings::default(), name);
+        let resolved = resolve(&sample(), &ModelSettings::default(), name);
         assert_eq!((resolved.listed, resolved.source, resolved.is_guess), (None, Others, true), "{name}");
     }
 }
@@ -216,7 +216,7 @@ fn an_unknown_ending_costs_at_least_as_much_as_its_model_unless_a_pattern_has_it
         let mut models = vec![("gpt-4o", 5)];
         models.extend(any_model.map(|price| ("*", price)));
         let book = book(unknown, &models);
-        let resolved = resolve(&PriceList::from_book(&book), &ModelSettings::default(), "gpt-4o-thinking");
+        let resolved = resolve(&book, &ModelSettings::default(), "gpt-4o-thinking");
         assert_eq!((resolved.price.unwrap().input, resolved.is_guess), wanted, "{unknown} {any_model:?}");
     }
 }
@@ -264,7 +264,7 @@ fn a_final_entry_is_no_twin_and_another_maximum_makes_no_difference() {
 
 #[test]
 fn the_latest_tag_of_a_free_model_is_free_and_keeps_its_name() {
-    let resolved = resolve(&PriceList::from_book(&sample()), &ModelSettings::default(), "own:latest");
+    let resolved = resolve(&sample(), &ModelSettings::default(), "own:latest");
     assert_eq!((resolved.price_sum(), resolved.listed, resolved.is_guess), (0, None, false));
     assert_eq!(input(&sample(), "together/own:latest"), Some(99));
 }

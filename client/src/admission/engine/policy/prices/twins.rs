@@ -6,9 +6,8 @@
 
 use std::sync::LazyLock;
 
-use holdfast_proto::ledger::plan::{Plan, PriceBook};
+use holdfast_proto::ledger::plan::{Plan, Price, PriceBook};
 
-use super::PriceList;
 use super::forms::strip_date;
 
 /// The pairs of plain and dated entries in the first plan of release 0.6.0. If the two entries of a pair differ in a
@@ -22,14 +21,20 @@ static SHIPPED_PAIRS: LazyLock<PriceBook> = LazyLock::new(|| {
 ///
 /// A twin equals its plain entry, or is still as release 0.6.0 shipped it while its plain entry has changed. An entry beside the
 /// pattern `key*` is no twin, since that pattern says that the date has its own price. Neither is an entry with `final`.
-pub fn find_plain_entry<'a>(book: &PriceList<'_>, key: &'a str) -> Option<&'a str> {
+pub fn find_plain_entry<'a>(book: &PriceBook, key: &'a str) -> Option<&'a str> {
     let plain = strip_date(key)?;
     let dated_price = book.models.get(key)?;
     let plain_price = book.models.get(plain)?;
     let is_left_over = || {
         let shipped = &SHIPPED_PAIRS.models;
-        shipped.get(key) == Some(dated_price) && shipped.get(plain).is_some_and(|price| price != plain_price)
+        shipped.get(key).is_some_and(|price| is_repeated(price, dated_price))
+            && shipped.get(plain).is_some_and(|price| !is_repeated(price, plain_price))
     };
-    let is_twin = (dated_price == plain_price || is_left_over()) && !book.extension_of(key).is_final;
+    let is_twin = (is_repeated(dated_price, plain_price) || is_left_over()) && !dated_price.is_final;
     (is_twin && !book.models.contains_key(&format!("{key}*"))).then_some(plain)
+}
+
+/// A twin may have its own `output_max`.
+fn is_repeated(one: &Price, other: &Price) -> bool {
+    one.charges_as(other) && one.input_max == other.input_max
 }
