@@ -13,10 +13,9 @@ use holdfast_erased::Erased;
 use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::fast::Want;
 use holdfast_proto::ledger::Details;
-use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::cache::prefetch;
 use holdfast_proto::ledger::capacity::ReserveOptions;
-use holdfast_proto::ledger::command::{Release, Sender};
+use holdfast_proto::ledger::command::{Release, Request, Sender};
 use holdfast_proto::ledger::ids::{OperationId, TenantId};
 use holdfast_proto::ledger::{ReservationId, SentLabels};
 use holdfast_proto::{ErrorReason, Failure, FieldError};
@@ -32,7 +31,6 @@ use crate::reserve::abandoned::{CleanupTask, UndoGuard};
 use crate::reserve::brief::Brief;
 use crate::reserve::guard::Reservation;
 use crate::reserve::selection::AnswerSelection;
-use crate::reserve::unresolved::UnresolvedLabels;
 use crate::transport::dial::ConnectionSettings;
 use crate::transport::link::{AttemptOutcome, AttemptTiming, Submission};
 use crate::transport::peer::{Peer, client_closed_failure};
@@ -56,7 +54,7 @@ pub struct Client {
     pub(crate) labels: SentLabels,
     /// See [`Client::with_details`].
     pub(crate) details: Details,
-    /// Extra options for its reserves, such as how long to wait for a limit. Reports and explanations send only their `other_names`.
+    /// Extra options for its reserves, such as how long to wait for a limit.
     pub(crate) reserve_options: Option<Arc<ReserveOptions>>,
     /// See [`Client::with_rate_tokens`].
     pub(crate) rate_tokens: Option<u64>,
@@ -77,8 +75,6 @@ pub(crate) struct Core {
     pub(crate) clock: LedgerClock,
     /// Deadlines of calls count from here.
     started: Instant,
-    /// The labels of reserves with an unknown outcome, so that `Client::resolve` can send them again.
-    unresolved: UnresolvedLabels,
     /// The reason why the client last switched to another member. It is kept here because [`Unknown`] has no field for
     /// the cause of an outage.
     pub(crate) last_failure: Mutex<ErrorReason>,
@@ -112,7 +108,6 @@ impl Client {
             router,
             clock: LedgerClock::default(),
             started: Instant::now(),
-            unresolved: UnresolvedLabels::default(),
             last_failure: Mutex::new(ErrorReason::Unreachable),
         });
         let abandoned = CleanupTask::spawn(Arc::clone(&core), options);
@@ -257,15 +252,6 @@ impl Client {
         Client { reserve_options, ..self }
     }
 
-    /// For gateways: a handle whose reserves, reports and explanations have these other names of the model.
-    #[must_use]
-    pub fn with_other_names(mut self, other_names: &OtherNames) -> Client {
-        if self.other_names() != other_names {
-            Arc::make_mut(self.reserve_options.get_or_insert_default()).other_names = other_names.clone();
-        }
-        self
-    }
-
     /// For gateways: a handle whose settlements say what the rates of their reservation book, and whose explanations say
     /// what the rates would hold.
     #[must_use]
@@ -273,8 +259,11 @@ impl Client {
         Client { rate_tokens, ..self }
     }
 
-    pub(crate) fn other_names(&self) -> &OtherNames {
-        self.reserve_options.as_ref().map_or(OtherNames::none(), |options| &options.other_names)
+    /// Gives the labels of this handle to a request that has none.
+    pub(crate) fn add_labels(&self, request: &mut Request) {
+        if request.labels.is_empty() {
+            request.labels = self.labels.clone();
+        }
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -360,10 +349,16 @@ impl Client {
     /// The command is on the heap. Otherwise each nested future would hold a copy of it.
     pub(crate) async fn run<T>(
         &self,
-        command: Arc<Command>,
+        mut command: Arc<Command>,
         attempts: u32,
         selection: AnswerSelection<T>,
     ) -> Result<T, CallError> {
+        if !self.labels.is_empty()
+            && attempts == 0
+            && let Command::Reserve(reserve) = Arc::make_mut(&mut command)
+        {
+            self.add_labels(&mut reserve.request);
+        }
         if self.is_strict {
             let problem = "is one on a reservation, which cannot be sent on behalf of another caller";
             return Err(FieldError::new("command", problem).into());
@@ -458,12 +453,11 @@ impl Core {
         &self,
         options: &CallOptions,
         pinned: Option<&Arc<Peer>>,
-        mut command: Arc<Command>,
+        command: Arc<Command>,
         attempts: u32,
-        mut selection: AnswerSelection<T>,
+        selection: AnswerSelection<T>,
     ) -> Result<T, CallError> {
         let id = command.by_ref().and(command.reservation()).ok_or_else(unbatchable_command_error)?;
-        self.unresolved.mark_or_restore(&mut command, &mut selection.labels)?;
         let mut at = Instant::now();
         let deadline_ms = self.ms_at(at).saturating_add(as_ms(options.deadline));
         let deadline = self.started + Duration::from_millis(deadline_ms);
@@ -518,12 +512,7 @@ impl Core {
                         continue;
                     }
                     NextStep::Pause { ms } => ms,
-                    NextStep::End(ended) => {
-                        if matches!(ended, Err(CallError::Unknown(_))) {
-                            self.unresolved.keep(id, &selection.labels);
-                        }
-                        return ended.map_err(|error| self.add_cause(error, pinned));
-                    }
+                    NextStep::End(ended) => return ended.map_err(|error| self.add_cause(error, pinned)),
                 }
             };
             sent = None;
@@ -552,7 +541,6 @@ impl Core {
         };
         let start = selection.start.clone();
         let by = selection.by.clone();
-        let labels = if is_release { SentLabels::NONE } else { selection.labels.clone() };
         // Only settlements and corrections carry details for the usage record.
         let takes_details = matches!(*command, Command::Settle(_) | Command::Correct(_));
         let details = if takes_details { selection.details.clone() } else { Details::NONE };
@@ -561,17 +549,8 @@ impl Core {
             Command::Settle(_) => ReserveOptions::for_settlement(selection.rate_tokens),
             _ => None,
         };
-        let queued = member.peer.submit(Submission {
-            command,
-            want,
-            start,
-            by,
-            labels,
-            details,
-            options,
-            time,
-            reply,
-        });
+        let queued =
+            member.peer.submit(Submission { command, want, start, by, details, options, time, reply });
         SentAttempt::Queued { member, outcome: queued.map(|()| outcome), is_release }
     }
 

@@ -135,9 +135,6 @@ const _: () = assert!(ATTEMPT_TIMEOUT.as_millis() < CALL_DEADLINE.as_millis());
 const _: () = assert!(SHARDS <= SHARDS_MAX);
 const _: () = assert!((SHARDS_MAX / SHARD_ASKS_MAX) as u64 * SHARD_ROUND_MS < SHARD_TTL_MS / 2);
 
-/// Most reserves with an unknown outcome whose labels a client keeps for [`Client::resolve`](crate::Client::resolve).
-pub const UNRESOLVED_LABELS_MAX: usize = 4_096;
-
 /// The pause before a reader that follows the usage record asks for new rows.
 pub const USAGE_POLL: Duration = Duration::from_millis(200);
 

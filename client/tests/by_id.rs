@@ -18,6 +18,8 @@ fn reserve(id: ReservationId) -> Reserve {
         route: "chat".parse().unwrap(),
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE.with(Unit::Tokens, 600),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

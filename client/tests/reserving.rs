@@ -218,9 +218,8 @@ async fn a_reserve_with_an_unknown_outcome_is_resolved_with_its_labels() {
     let unanswered = member.next().await;
     let Err(CallError::Unknown(unknown)) = reserving.await.unwrap() else { panic!() };
 
-    // Another client does not know the labels, and sends nothing.
-    let stranger = crate::support::client(&[&member.address]);
-    assert_matches!(stranger.resolve(Unknown::clone(&unknown)).await, Err(CallError::Invalid(_)));
+    // The error has all of the call, so any client can repeat it.
+    let client = crate::support::client(&[&member.address]);
     let resolving = tokio::spawn(async move { client.resolve(*unknown).await });
     let received = member.next().await;
     assert_eq!(received.id(), unanswered.id());

@@ -29,6 +29,8 @@ pub fn command_of(id: &str, call: &Call, attempt: u32) -> Result<Option<Command>
                 route: RouteName::new(route)?,
                 model: None,
                 region: None,
+                other_names: Default::default(),
+                labels: Default::default(),
                 amounts: amounts_from_words(amounts),
                 minimum: amounts_from_words(minimum),
                 hold_ttl_ms: None,

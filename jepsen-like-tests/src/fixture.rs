@@ -155,6 +155,8 @@ impl Story {
             route: RouteName::new(STORY_ROUTE).expect(WELL_FORMED),
             model: None,
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: amounts(),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,

@@ -157,6 +157,8 @@ fn request(account: usize, by_label: bool) -> (Request, Labels) {
         route: "chat".parse().unwrap(),
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE.with(Unit::Requests, 1).with(Unit::Tokens, 400),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

@@ -69,6 +69,7 @@ fn renewal(gateway: usize, since_ms: u64) -> Vec<Command> {
             model: None,
             region: None,
         },
+        other_names: Default::default(),
         amounts: Amounts::NONE.with(Unit::Tokens, 10),
         minimum: Amounts::NONE,
         ttl_ms: None,

@@ -1,7 +1,7 @@
 //! The contents of the commands that change the book, and the header of the log entry that carries them. `apply/mod.rs`
 //! lists all commands and says what each does.
 //!
-//! `Command::Sent` wraps another command to add its sender, labels, details and options.
+//! `Command::Sent` wraps another command to add its sender, details and options, and the labels of a freeze or an adjustment.
 
 use std::sync::Arc;
 
@@ -82,7 +82,11 @@ impl Command {
     /// The command with these labels in place of its own. They count for a reserve, a report, an adjustment, a freeze and its end.
     #[inline]
     #[must_use]
-    pub fn with_labels(self, labels: SentLabels) -> Command {
+    pub fn with_labels(mut self, labels: SentLabels) -> Command {
+        if let Some(request) = self.request_mut() {
+            request.labels = labels;
+            return self;
+        }
         match self {
             Command::Sent { by, details, options, command, .. } => {
                 Command::Sent { by, labels, details, options, command }
@@ -139,15 +143,22 @@ impl Command {
     /// The command with these other names of its model in place of its own. They count for a reserve, a report and the issue
     /// of a shard.
     #[must_use]
-    pub fn with_other_names(self, other_names: OtherNames) -> Command {
-        let options = ReserveOptions { other_names, ..self.options().clone() };
-        self.with_options(options.into_shared())
+    pub fn with_other_names(mut self, other_names: OtherNames) -> Command {
+        if let Some(request) = self.request_mut() {
+            request.other_names = other_names;
+        } else if let Command::IssueShard(issue) = self.plain_mut() {
+            issue.other_names = other_names;
+        }
+        self
     }
 
-    /// The other names of the model that are sent with the command.
+    /// The other names of the model of a reserve, a report or a shard.
     #[inline]
     pub fn other_names(&self) -> &OtherNames {
-        &self.options().other_names
+        match self.plain() {
+            Command::IssueShard(issue) => &issue.other_names,
+            command => command.request().map_or(OtherNames::none(), |request| &request.other_names),
+        }
     }
 
     /// The options that are sent with the command.
@@ -165,7 +176,29 @@ impl Command {
     /// The labels that are sent with the command.
     #[inline]
     pub fn labels(&self) -> &SentLabels {
-        if let Command::Sent { labels, .. } = self { labels } else { SentLabels::none() }
+        match (self.request(), self) {
+            (Some(request), _) => &request.labels,
+            (None, Command::Sent { labels, .. }) => labels,
+            (None, _) => SentLabels::none(),
+        }
+    }
+
+    /// The request of a reserve or a report.
+    #[inline]
+    pub fn request(&self) -> Option<&Request> {
+        match self.plain() {
+            Command::Reserve(reserve) => Some(&reserve.request),
+            Command::Report(report) => Some(&report.request),
+            _ => None,
+        }
+    }
+
+    fn request_mut(&mut self) -> Option<&mut Request> {
+        match self.plain_mut() {
+            Command::Reserve(reserve) => Some(&mut reserve.request),
+            Command::Report(report) => Some(&mut report.request),
+            _ => None,
+        }
     }
 
     /// As [`Command::plain`], for changes.
@@ -173,7 +206,7 @@ impl Command {
         if let Command::Sent { command, .. } = self { command } else { self }
     }
 
-    /// The command without its sender and its labels.
+    /// The command without what [`Command::Sent`] adds.
     pub fn plain(&self) -> &Command {
         match self {
             Command::Sent { command, .. } => command,
@@ -193,7 +226,7 @@ pub enum Sender {
     Operator(ActorName),
 }
 
-/// What a reservation is for. Its canonical bytes give the request digest.
+/// What a reservation is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// Who pays.
@@ -204,8 +237,12 @@ pub struct Request {
     pub route: RouteName,
     /// The model it names.
     pub model: Option<ModelName>,
+    /// The other names of that model. A route, a limit or a freeze matches if it fits any name.
+    pub other_names: OtherNames,
     /// Where it is served.
     pub region: Option<RegionName>,
+    /// The labels of the caller, and those of its credential.
+    pub labels: SentLabels,
     /// How much per unit. `requests` and `slots` default to 1.
     pub amounts: Amounts,
     /// The smallest acceptable amount of each unit that may be granted in part. A unit that is absent is granted in full or not
@@ -216,6 +253,17 @@ pub struct Request {
 }
 
 impl Request {
+    /// The same request with other amounts.
+    #[must_use]
+    pub fn with_amounts(self, amounts: Amounts) -> Request {
+        Request { amounts, ..self }
+    }
+
+    /// The counted name of its model, and then the others.
+    pub fn model_names(&self) -> impl Iterator<Item = &ModelName> + Clone {
+        self.other_names.all_names(self.model.as_ref())
+    }
+
     /// The amounts with the defaults of `requests` and `slots` filled in.
     pub fn amounts_asked(&self) -> Amounts {
         let mut amounts = self.amounts;
@@ -236,25 +284,44 @@ impl Request {
         amounts
     }
 
-    /// SHA-256 over the canonical request: every field that decides what is admitted, each with its length or presence, so that
+    /// SHA-256 over the canonical request: its names, amounts, minimum and hold TTL, each with its length or presence, so that
     /// different requests have different bytes. Defaults are filled in first. So leaving out `requests` equals asking for 1, and
     /// a minimum of the full amount equals no minimum.
     pub fn digest(&self) -> [u8; 32] {
         self.digest_as(b"holdfast.request.v1")
     }
 
+    /// The digest that a receipt has. It also covers the labels that the caller names, but not those of its credential.
+    pub fn digest_with_labels(&self) -> [u8; 32] {
+        self.labels.named.digest_with(self.digest())
+    }
+
     #[inline]
     fn digest_as(&self, kind: &[u8]) -> [u8; 32] {
+        // Other names follow from the plan's prices, so they may change between two attempts. The labels are added by
+        // `digest_with_labels`, because the log has this digest without them.
+        let Request {
+            tenant,
+            user,
+            route,
+            model,
+            region,
+            amounts: _,
+            minimum,
+            hold_ttl_ms,
+            other_names: _,
+            labels: _,
+        } = self;
         let mut hash = Sha256::new();
         hash.update(kind);
 
         // Each name and each number begins with one byte: 0 if it is absent, 1 if its value follows.
         let names = [
-            Some(self.tenant.as_str()),
-            self.user.as_ref().map(UserId::as_str),
-            Some(self.route.as_str()),
-            self.model.as_ref().map(ModelName::as_str),
-            self.region.as_ref().map(RegionName::as_str),
+            Some(tenant.as_str()),
+            user.as_ref().map(UserId::as_str),
+            Some(route.as_str()),
+            model.as_ref().map(ModelName::as_str),
+            region.as_ref().map(RegionName::as_str),
         ];
         for name in names {
             match name {
@@ -277,12 +344,12 @@ impl Request {
         for unit in &Unit::ALL {
             put_number(amounts.get(*unit));
         }
-        put_number(self.hold_ttl_ms);
+        put_number(*hold_ttl_ms);
         if self.amounts_least() != amounts {
             // Written last, and only if there is a minimum below the requested amount, so that other requests keep
             // their digest. The bytes before it have a known end.
             let lower_minimum =
-                |unit: &Unit| self.minimum.get(*unit).filter(|least| amounts.get(*unit) != Some(*least));
+                |unit: &Unit| minimum.get(*unit).filter(|least| amounts.get(*unit) != Some(*least));
             for unit in &Unit::ALL {
                 put_number(lower_minimum(unit));
             }

@@ -46,10 +46,12 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use crate::capacity::ReserveOptions;
 use crate::command::{Command, Request};
 use crate::credential::Holder;
 use crate::ids::{ModelName, RegionName, RouteName, TenantId, UserId, is_id};
 use crate::labels::SentLabels;
+use crate::plan::OtherNames;
 use crate::record::{FreezeKind, FreezeScope, LineageKey};
 use crate::shard::ShardSubject;
 use crate::webhook::Webhook;
@@ -339,9 +341,16 @@ pub(crate) fn need_of_webhook(owner: &TenantId, webhook: Option<&Webhook>) -> Op
     }
 }
 
-/// As [`Command::need_beyond`], for the labels of a request.
-pub fn need_of_labels(labels: &SentLabels, active_version: u32) -> Option<Need> {
-    (active_version < LABELS && !labels.named.is_empty()).then(|| LABELS_NEED.clone())
+/// The newest of these parts of a command that the active version lacks.
+fn need_of_additions(
+    labels: &SentLabels,
+    other_names: &OtherNames,
+    options: &ReserveOptions,
+    active_version: u32,
+) -> Option<Need> {
+    let of_labels = (!labels.named.is_empty()).then(|| LABELS_NEED.clone());
+    let needs = [of_labels, other_names.need(), options.need()].into_iter().flatten();
+    needs.filter(|need| need.rules_version > active_version).max_by_key(|need| need.rules_version)
 }
 
 /// A feature, with the rules version that it needs.
@@ -420,8 +429,9 @@ impl Request {
     }
 
     /// As [`Command::need_beyond`], for the reserve of this request.
-    pub(crate) fn need_beyond(&self, active_version: u32) -> Option<Need> {
-        if active_version >= TEXT_NAMES { None } else { self.need() }
+    pub(crate) fn need_beyond(&self, options: &ReserveOptions, active_version: u32) -> Option<Need> {
+        let of_names = if active_version < TEXT_NAMES { self.need() } else { None };
+        of_names.or_else(|| need_of_additions(&self.labels, &self.other_names, options, active_version))
     }
 }
 
@@ -466,7 +476,12 @@ impl Command {
     /// The feature for which the command needs a later version than the active one; `None`: it needs none. This runs for every
     /// command, so it looks at names only if they can matter.
     pub fn need_beyond(&self, active_version: u32) -> Option<Need> {
+        if active_version >= RULES_VERSION_MAX {
+            return None;
+        }
         let of_names = if active_version < TEXT_NAMES { self.need_for_names() } else { None };
-        of_names.or_else(|| self.need_for_kind().filter(|need| need.rules_version > active_version))
+        of_names
+            .or_else(|| need_of_additions(self.labels(), self.other_names(), self.options(), active_version))
+            .or_else(|| self.need_for_kind().filter(|need| need.rules_version > active_version))
     }
 }

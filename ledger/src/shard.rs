@@ -315,6 +315,8 @@ pub struct IssueShard {
     pub holder: ShardHolder,
     /// What it is for.
     pub subject: ShardSubject,
+    /// The other names of the subject's model.
+    pub other_names: OtherNames,
     /// The total that it should have, including what it has already.
     pub amounts: Amounts,
     /// The smallest acceptable amounts; 1 for an absent unit.

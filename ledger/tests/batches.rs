@@ -26,6 +26,8 @@ fn hit(n: u128) -> Command {
         route: "chat".parse().unwrap(),
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE,
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

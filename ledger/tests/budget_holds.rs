@@ -55,6 +55,8 @@ fn reserve(id: ReservationId, minimum: Amounts, worst_case: WorstCase) -> Comman
         route: "chat".parse().unwrap(),
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: tokens(ESTIMATE),
         minimum,
         hold_ttl_ms: None,

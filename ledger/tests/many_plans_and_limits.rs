@@ -54,6 +54,8 @@ impl Ledger {
             route: "chat".parse().unwrap(),
             model: None,
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE.with(Unit::Tokens, 1),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,

@@ -113,6 +113,8 @@ fn a_plan_can_name_everybody() {
             route: name(random),
             model: Some(name(random)),
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE,
             minimum: Amounts::NONE,
             hold_ttl_ms: None,

@@ -675,6 +675,8 @@ fn patterns_match_names_and_beginnings_of_names() {
         route: RouteName::new(route).unwrap(),
         model: model.map(|model| ModelName::new(model).unwrap()),
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE.with(Unit::Tokens, 1),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

@@ -83,6 +83,7 @@ fn upgraded() -> Book {
         id: shard(),
         holder,
         subject,
+        other_names: Default::default(),
         amounts: tokens(40),
         minimum: Amounts::NONE,
         ttl_ms: None,
@@ -122,11 +123,12 @@ fn runs(boot_epoch: u64, shard: Option<ShardId>, runs: &[(u64, u64)]) -> Command
             route: "chat".parse().unwrap(),
             model: None,
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: tokens(used),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         },
-        other_names: OtherNames::NONE,
         labels: Labels::NONE,
         started_at_ms: 1,
         ended_at_ms: 2,
@@ -184,7 +186,7 @@ fn a_run_gets_the_route_of_any_name_of_its_model() {
     for run in &mut add.runs {
         run.request.model = Some("big".parse().unwrap());
     }
-    add.runs[1].other_names = OtherNames::new(["smart"]).unwrap();
+    add.runs[1].request.other_names = OtherNames::new(["smart"]).unwrap();
     let add = Command::AddRuns(add);
     assert_eq!(add.need_beyond(14).unwrap().rules_version, 15);
 

@@ -35,6 +35,8 @@ fn reserve(at: usize) -> Command {
         route: parse("chat.generate"),
         model: Some(parse("large-2")),
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE.with(Unit::Tokens, 600).with(Unit::Micros, 90_000),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

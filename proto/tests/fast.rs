@@ -5,7 +5,6 @@ use holdfast_ledger::answer::{Answer, Receipt, State};
 use holdfast_ledger::command::{Correct, Reserve, Sender, Settle};
 use holdfast_ledger::{Amounts, Command, ReservationId};
 use holdfast_proto::convert::answers::DigestAt;
-use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::fast::{
     CommandRef, Decision, DecodedCommand, Detail, FastAnswer, FastDone, Head, Heard, Reply, Want,
     put_command, read_answer, read_command, split, write_answers,
@@ -23,10 +22,7 @@ fn head(random: &mut Random, command: &Command) -> Head {
         Command::Reserve(_) => random.maybe(Random::name),
         _ => None,
     };
-    let labels =
-        if matches!(command, Command::Reserve(_)) { random.sent_labels() } else { Default::default() };
     Head {
-        labels,
         correlation: random.number(),
         deadline_ms: random.number(),
         want,
@@ -69,10 +65,16 @@ fn generated(head: &Head, command: &Command) -> v1::FastCommand {
         ..Default::default()
     };
     match batched(command) {
-        Wire::Reserve(v1::ReserveRequest { id: _, attempt, request, idempotency_key, .. }) => {
+        Wire::Reserve(v1::ReserveRequest {
+            id: _,
+            attempt,
+            request,
+            idempotency_key,
+            labels,
+            credential_labels,
+            options,
+        }) => {
             let operation = head.start.as_ref().map_or(String::new(), ToString::to_string);
-            let (labels, credential_labels) =
-                (encode_labels(&head.labels.named), encode_labels(&head.labels.of_credential));
             v1::FastCommand {
                 operation,
                 attempt,
@@ -80,6 +82,7 @@ fn generated(head: &Head, command: &Command) -> v1::FastCommand {
                 idempotency_key,
                 labels,
                 credential_labels,
+                options,
                 ..of(Kind::Reserve)
             }
         }
@@ -165,6 +168,7 @@ fn by_generated_code(wire: v1::FastCommand) -> Option<Command> {
         extend_ms,
         labels,
         credential_labels,
+        options,
         ..
     } = wire;
     let command = match Kind::try_from(wire.kind).ok()? {
@@ -176,7 +180,7 @@ fn by_generated_code(wire: v1::FastCommand) -> Option<Command> {
             idempotency_key,
             labels,
             credential_labels,
-            options: None,
+            options,
         }),
         Kind::Start => Wire::Start(v1::StartRequest { id, operation }),
         Kind::Settle => Wire::Settle(v1::SettleRequest {
@@ -192,7 +196,7 @@ fn by_generated_code(wire: v1::FastCommand) -> Option<Command> {
         Kind::Renew => Wire::Renew(v1::RenewRequest { id, extend_ms }),
         Kind::ReportUnknown => Wire::ReportUnknown(v1::ReportUnknownRequest { id, operation }),
     };
-    // The labels of the fast reader are in the head.
+    // The fast reader has the details and the options in the head.
     Command::try_from(&command).ok().map(|command| command.plain().clone())
 }
 
@@ -386,7 +390,6 @@ fn the_detail_depends_on_the_command() {
 
 #[test]
 fn the_options_of_a_reserve_arrive_and_the_log_has_no_wait() {
-    use holdfast_ledger::OtherNames;
     use holdfast_ledger::capacity::{ReserveOptions, Wait};
     use holdfast_proto::log::{decode_entry, encode_entry};
 
@@ -400,7 +403,6 @@ fn the_options_of_a_reserve_arrive_and_the_log_has_no_wait() {
         waiting(),
         ReserveOptions { full_rate: true, ..waiting() },
         ReserveOptions { upstream: "azure".parse().ok(), ..waiting() },
-        ReserveOptions { other_names: OtherNames::new(["smart", "é 1"]).unwrap(), ..waiting() },
         ReserveOptions { key_only: true, ..waiting() },
         ReserveOptions { rate_tokens: Some(0), ..waiting() },
     ] {
@@ -445,7 +447,11 @@ fn a_next_attempt_arrives_by_both_codecs_and_changes_no_byte_of_the_log() {
         let sent = v1::FastRequest::decode(&bytes[..]).unwrap().commands.remove(0);
         assert_eq!(read_command(&sent.encode_to_vec()).unwrap().head, head);
 
-        let bytes = v1::ReserveRequest { options: Some((&options).into()), ..wire.clone() }.encode_to_vec();
+        let bytes = v1::ReserveRequest {
+            options: holdfast_proto::convert::commands::encode_options(Some(&options), OtherNames::none()),
+            ..wire.clone()
+        }
+        .encode_to_vec();
         let read =
             Command::try_from(&Wire::Reserve(v1::ReserveRequest::decode(&bytes[..]).unwrap())).unwrap();
         assert_eq!(read.options(), &options);

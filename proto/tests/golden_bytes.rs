@@ -42,6 +42,8 @@ fn request() -> Request {
         route: "chat".parse().unwrap(),
         model: Some("large".parse().unwrap()),
         region: Some("eu".parse().unwrap()),
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE.with(Unit::Requests, 1).with(Unit::Tokens, 600).with(Unit::Micros, 0),
         minimum: Amounts::NONE,
         hold_ttl_ms: Some(30_000),
@@ -523,10 +525,13 @@ fn other_names_and_key_only() {
     use holdfast_ledger::capacity::ReserveOptions;
 
     let other_names = OtherNames::new(["smart", "big"]).unwrap();
-    let options = ReserveOptions { other_names: other_names.clone(), key_only: true, ..Default::default() };
+    let options = ReserveOptions { key_only: true, ..Default::default() };
     let reserve = Reserve { id: ID, attempt: 2, request: request(), request_digest: [0xab; 32], key: None };
     check(
-        Command::Reserve(reserve).with_options(options.into_shared()).sent_by(Some(&Sender::Gateway)),
+        Command::Reserve(reserve)
+            .with_other_names(other_names.clone())
+            .with_options(options.into_shared())
+            .sent_by(Some(&Sender::Gateway)),
         "08011a80010a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab800101ba010e2a036269672a05736d6172743001",
     );
     let report = Command::Report(Box::new(Report { id: ID, request: request(), key: None }));

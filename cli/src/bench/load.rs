@@ -222,6 +222,8 @@ impl Caller {
             route: self.load.route.clone(),
             model: None,
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE.with(Unit::Tokens, tokens),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,

@@ -100,6 +100,8 @@ pub fn report_for_users(node: &Node, tenant: &str, users: u32) {
                     route: "chat".parse().unwrap(),
                     model: None,
                     region: None,
+                    other_names: Default::default(),
+                    labels: Default::default(),
                     amounts: Amounts::NONE.with(Unit::Tokens, 1),
                     minimum: Amounts::NONE,
                     hold_ttl_ms: None,

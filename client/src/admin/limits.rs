@@ -98,12 +98,12 @@ impl Client {
         request: &Request,
         lines: Option<v1::ExplainLines>,
     ) -> Result<v1::ExplainResponse, CallError> {
-        let labels = request.merge_labels(&self.labels)?;
+        let request = request.check(&self.labels)?;
         let request = v1::ExplainRequest {
-            request: Some((&request.to_reserve(0, 0)?.request).into()),
-            labels: encode_labels(&labels.named),
-            credential_labels: encode_labels(&labels.of_credential),
-            other_names: encode_other_names(self.other_names()),
+            request: Some((&request).into()),
+            labels: encode_labels(&request.labels.named),
+            credential_labels: encode_labels(&request.labels.of_credential),
+            other_names: encode_other_names(&request.other_names),
             rate_tokens: self.rate_tokens,
             lines,
             stale: self.options.stale,

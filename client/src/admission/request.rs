@@ -4,10 +4,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdfast_proto::figures::add_cost;
+use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::ModelName;
 
 use super::engine::RequestKey;
-use super::engine::policy::{Cost, NamedRequest, Policy};
+use super::engine::policy::{Cost, Policy};
 use super::engine::reports::{LostUsage, Reports};
 use super::engine::tools::misplaced_keys::check_model_is_no_key;
 use super::state::LimiterState;
@@ -16,8 +17,7 @@ use crate::{Amounts, CallError, ErrorReason, Failure, FieldError, Request, SentL
 
 /// A request whose names are checked.
 pub(super) struct CheckedRequest {
-    pub(super) request: NamedRequest,
-    pub(super) labels: SentLabels,
+    pub(super) request: command::Request,
     pub(super) key: Option<RequestKey>,
     /// The model as the program has named it. The ledger may count it under another name.
     pub(super) model: Option<ModelName>,
@@ -40,15 +40,13 @@ impl CheckedRequest {
         if stated.has_id() {
             return Err(FieldError::new("id", "is chosen by the limiter; use an idempotency key instead"));
         }
-        let labels = stated.merge_labels(&SentLabels::NONE)?;
-        let request = NamedRequest::from(stated.to_reserve(0, 0)?.request);
+        let request = stated.check(&SentLabels::NONE)?;
         if let Some(model) = &request.model {
             check_model_is_no_key(model.as_str())?;
         }
         Ok(CheckedRequest {
             model: request.model.clone(),
             request,
-            labels,
             key: stated.key(),
             priced_input: stated.priced_input,
             wait: stated.wait,
@@ -59,9 +57,9 @@ impl CheckedRequest {
 impl LimiterState {
     /// Makes the checks that the ledger cannot make, and adds the money of an estimate.
     pub(super) fn prepare(&self, checked: &mut CheckedRequest, policy: &Policy) -> Result<(), CallError> {
-        let CheckedRequest { request, labels, model, priced_input, .. } = checked;
+        let CheckedRequest { request, model, priced_input, .. } = checked;
         if let Some(model) = model.as_ref().map(ModelName::as_str)
-            && let Some((list, _)) = policy.allowed_models(request, labels).find_refusing_list(model, model)
+            && let Some((list, _)) = policy.allowed_models(request).find_refusing_list(model, model)
         {
             let why = format!("the model {model} is not in the caller's list {list} of allowed models");
             return Err(CallError::Rejected(Failure::new(ErrorReason::Denied, why)));
@@ -73,7 +71,7 @@ impl LimiterState {
             match policy.cost(request, model.as_ref(), true) {
                 Cost::Known(price) => _ = add_cost(request, Some(&price), input),
                 Cost::Unknown if request.amounts.get(Unit::Micros).is_none() => {
-                    self.accounting.traffic.count_unpriced(request, labels);
+                    self.accounting.traffic.count_unpriced(request);
                     let name = model.as_ref().map_or("a request without a model".to_owned(), |model| {
                         format!("{:?}", model.as_str())
                     });
@@ -92,7 +90,7 @@ impl LimiterState {
 
     /// A route may require a certain way to estimate usage, identified by a digest. Fails if this program has another
     /// one, and only warns if it states none.
-    fn check_estimator(&self, request: &NamedRequest, policy: &Policy) -> Result<(), CallError> {
+    fn check_estimator(&self, request: &command::Request, policy: &Policy) -> Result<(), CallError> {
         let Some(required) = policy.route_for(request).and_then(|route| route.estimator_digest.as_deref())
         else {
             return Ok(());
@@ -134,11 +132,8 @@ impl Bookkeeper for RequestContext {
 
     fn note_lost(&self, terms: &Terms, used: Amounts) {
         let Some(reports) = self.reports.upgrade() else { return };
-        let CheckedRequest { request, labels, .. } = &self.checked;
+        let CheckedRequest { request, .. } = &self.checked;
         let id = terms.id.map(|id| id.to_string());
-        reports.note_lost(
-            LostUsage { used, id, tenant: None, request: Some(&request.plain), labels: Some(labels) },
-            LATE_USAGE,
-        );
+        reports.note_lost(LostUsage { used, id, tenant: None, request: Some(request) }, LATE_USAGE);
     }
 }

@@ -9,12 +9,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use holdfast_proto::figures::correct_advice;
 use holdfast_proto::ledger::capacity::ReserveOptions;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::v1::QuotaLine;
 use tokio::sync::oneshot;
 
 use super::admitted::Admitted;
 use super::engine::link::outage::Outage;
-use super::engine::policy::{NamedRequest, Policy};
+use super::engine::policy::Policy;
 use super::engine::reports::Origin;
 use super::engine::{AdmissionWaiter, AdmitOptions, Execution, Grant, Owner, Refusal, StartError};
 use super::request::{CheckedRequest, RequestContext};
@@ -51,12 +52,12 @@ impl LimiterState {
             policy: Arc::clone(&grant.policy),
             reports: Arc::downgrade(&self.accounting.reports),
         });
-        let RequestContext { checked: CheckedRequest { request, labels, model, .. }, policy, .. } = &*context;
+        let RequestContext { checked: CheckedRequest { request, model, .. }, policy, .. } = &*context;
         let _slots = self.accounting.shards.count_slots(request, policy);
         let tier = grant.tier();
         let reserved = grant.reserved();
         let quota = select_applicable_rows(policy, request, grant.quota());
-        let (execution, key_claim) = match self.admission.begin(grant, request, labels, "").await {
+        let (execution, key_claim) = match self.admission.begin(grant, request, "").await {
             Ok(begun) => begun,
             Err(why) => return drop(answer.send(Err(convert_start_error(why, request, policy)))),
         };
@@ -64,8 +65,7 @@ impl LimiterState {
         // Hand the admitted request to the caller.
         let id = execution.id();
         let reserved = reserved.filter(|_| id.is_some()).unwrap_or(request.amounts_asked());
-        let terms =
-            Terms { id, tier, reserved, degrade: policy.degrade(request, labels, model.as_ref(), tier) };
+        let terms = Terms { id, tier, reserved, degrade: policy.degrade(request, model.as_ref(), tier) };
         let reader = MeterReader::new(terms, Some(context.clone()));
         // Start with zero usage, so that the request costs nothing if the caller has gone. `Limiter::admit` clears this
         // when it receives the request.
@@ -109,7 +109,7 @@ impl LimiterState {
                 return Err(outage_error(self.admission.breaker().explain_missing_plan()));
             };
             self.prepare(checked, &policy)?;
-            let CheckedRequest { request, labels, key, .. } = &*checked;
+            let CheckedRequest { request, key, .. } = &*checked;
             let reserve = ReserveOptions {
                 wait: waiter.next_wait_option(),
                 needs_money: policy.needs_money(request),
@@ -123,7 +123,7 @@ impl LimiterState {
                 waiter: Some(&waiter),
                 ..AdmitOptions::default()
             };
-            let refusal = match self.admission.admit(request, labels, options).await {
+            let refusal = match self.admission.admit(request, options).await {
                 Ok(grant) => return Ok(grant),
                 Err(refusal) => refusal,
             };
@@ -171,24 +171,16 @@ impl LimiterState {
         request.amounts = used;
         let reports = &self.accounting.reports;
         let details = self.admission.make_details(details);
-        reports
-            .book_later(reports.new_report(
-                request,
-                checked.labels.clone(),
-                None,
-                Origin::MeasuredOverrun,
-                details,
-            ))
-            .await;
+        reports.book_later(reports.new_report(request, None, Origin::MeasuredOverrun, details)).await;
     }
 }
 
 /// Selects the quota rows of the limits that apply to a request.
-fn select_applicable_rows(policy: &Policy, request: &NamedRequest, rows: &[QuotaLine]) -> Vec<QuotaLine> {
+fn select_applicable_rows(policy: &Policy, request: &Request, rows: &[QuotaLine]) -> Vec<QuotaLine> {
     policy.list_applicable_limits(request, rows).map(|counted| counted.line.clone()).collect()
 }
 
-fn convert_refusal(refusal: Refusal, request: &NamedRequest, policy: &Policy) -> CallError {
+fn convert_refusal(refusal: Refusal, request: &Request, policy: &Policy) -> CallError {
     match refusal {
         Refusal::Limit(mut failure) => {
             failure.facts.quota = select_applicable_rows(policy, request, &failure.facts.quota);
@@ -202,7 +194,7 @@ fn convert_refusal(refusal: Refusal, request: &NamedRequest, policy: &Policy) ->
     }
 }
 
-fn convert_start_error(why: StartError, request: &NamedRequest, policy: &Policy) -> CallError {
+fn convert_start_error(why: StartError, request: &Request, policy: &Policy) -> CallError {
     match why {
         StartError::Refused(refusal) => convert_refusal(refusal, request, policy),
         StartError::Name(error) => FieldError::new("operation", error.to_string()).into(),

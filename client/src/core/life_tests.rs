@@ -21,6 +21,8 @@ fn request() -> Request {
         route: RouteName::new("chat").unwrap(),
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE.with(Unit::Tokens, 10),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

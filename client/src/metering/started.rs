@@ -91,15 +91,11 @@ impl OpenBooking for ClientHold {
 impl ClientHold {
     fn report_in_background(&self, unheld: UnheldUsage) {
         // The ledger has admitted this request, so its names are valid.
-        let (Ok(reserve), Ok(labels)) =
-            (self.request.to_reserve(0, 0), self.request.merge_labels(&self.client.labels))
-        else {
+        let Ok(request) = self.request.check(&self.client.labels) else {
             return;
         };
         match tokio::runtime::Handle::try_current() {
-            Ok(runtime) => {
-                drop(runtime.spawn(unheld.report(self.client.with_labels(labels), reserve.request)))
-            }
+            Ok(runtime) => drop(runtime.spawn(unheld.report(self.client.clone(), request))),
             Err(error) => tracing::error!(%error, "usage without a hold was not booked"),
         }
     }

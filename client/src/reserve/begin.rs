@@ -195,16 +195,10 @@ impl Client {
         let clock = &self.core().clock;
         let sent_ms = self.local_time_ms();
         let (id, command) = {
-            let reserve = request.to_reserve(clock.at(sent_ms), rand::random())?;
+            let reserve = request.to_reserve(&self.labels, clock.at(sent_ms), rand::random())?;
             (reserve.id, Arc::new(Command::Reserve(reserve)))
         };
-        let answer = self
-            .run(
-                command,
-                0,
-                AnswerSelection::whole_receipt(start).with_labels(request.merge_labels(&self.labels)?),
-            )
-            .await;
+        let answer = self.run(command, 0, AnswerSelection::whole_receipt(start)).await;
         match &answer {
             _ if request.has_id() => {}
             Ok(Decided { done: Done::Receipt(receipt), .. }) if receipt.id == id => {

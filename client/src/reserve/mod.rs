@@ -8,5 +8,3 @@ pub(crate) mod guard;
 pub(crate) mod keys;
 pub(crate) mod request;
 pub(crate) mod selection;
-
-pub(crate) mod unresolved;

@@ -6,7 +6,7 @@ use holdfast_proto::FieldError;
 use holdfast_proto::ledger::answer::LABEL_NAMES_FIELD;
 use holdfast_proto::ledger::ids::IdError;
 use holdfast_proto::ledger::labels::LabelError;
-use holdfast_proto::ledger::{Amounts, Labels, ReservationId, SentLabels, Unit, command};
+use holdfast_proto::ledger::{Amounts, Labels, OtherNames, ReservationId, SentLabels, Unit, command};
 
 use super::keys::RequestKey;
 
@@ -20,6 +20,7 @@ pub struct Request {
     user: Option<String>,
     pub(crate) route: String,
     model: Option<String>,
+    other_names: OtherNames,
     region: Option<String>,
     amounts: Amounts,
     minimum: Amounts,
@@ -174,7 +175,7 @@ impl Request {
     }
 
     /// The labels of the request and those of a handle.
-    pub(crate) fn merge_labels(&self, of_handle: &SentLabels) -> Result<SentLabels, FieldError> {
+    fn merge_labels(&self, of_handle: &SentLabels) -> Result<SentLabels, FieldError> {
         let join = |field: &str, own: &[(String, String)], others: &Labels| {
             if own.is_empty() {
                 return Ok(others.clone());
@@ -191,18 +192,30 @@ impl Request {
         })
     }
 
-    /// The reserve command. `now_ms` and `random` make up the id if none is set.
-    pub(crate) fn to_reserve(&self, now_ms: u64, random: u128) -> Result<command::Reserve, FieldError> {
-        let request = command::Request {
+    /// The request for the ledger. It also gets the labels of a handle.
+    pub(crate) fn check(&self, labels_of_handle: &SentLabels) -> Result<command::Request, FieldError> {
+        Ok(command::Request {
             tenant: parse_name("tenant", &self.tenant)?,
             user: parse_optional_name("user", self.user.as_deref())?,
             route: parse_name("route", &self.route)?,
             model: parse_optional_name("model", self.model.as_deref())?,
             region: parse_optional_name("region", self.region.as_deref())?,
+            other_names: self.other_names.clone(),
+            labels: self.merge_labels(labels_of_handle)?,
             amounts: self.amounts,
             minimum: self.minimum,
             hold_ttl_ms: self.hold_ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
-        };
+        })
+    }
+
+    /// The reserve command. `now_ms` and `random` make up the id if none is set.
+    pub(crate) fn to_reserve(
+        &self,
+        labels_of_handle: &SentLabels,
+        now_ms: u64,
+        random: u128,
+    ) -> Result<command::Reserve, FieldError> {
+        let request = self.check(labels_of_handle)?;
         let id = self.id.unwrap_or_else(|| ReservationId::from_parts(now_ms, random));
         // The member computes the digest; this one is not sent.
         let key = parse_optional_name("idempotency_key", self.idempotency_key.as_deref())?;
@@ -212,6 +225,9 @@ impl Request {
 
 impl From<command::Request> for Request {
     fn from(request: command::Request) -> Self {
+        let list = |labels: &Labels| {
+            labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+        };
         Request {
             id: None,
             tenant: request.tenant.as_str().to_owned(),
@@ -225,8 +241,9 @@ impl From<command::Request> for Request {
             idempotency_key: None,
             hold_ttl: request.hold_ttl_ms.map(Duration::from_millis),
             wait: Duration::ZERO,
-            labels: Vec::new(),
-            credential_labels: Vec::new(),
+            labels: list(&request.labels.named),
+            credential_labels: list(&request.labels.of_credential),
+            other_names: request.other_names,
         }
     }
 }

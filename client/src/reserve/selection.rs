@@ -1,7 +1,7 @@
 //! Selects the data that a call requests in its answer.
 //!
 //! A call gets either the whole receipt, or only the changed fields, which is cheaper. The same value also carries what
-//! is sent together with the command, such as its labels.
+//! is sent together with the command, such as its sender.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use holdfast_proto::fast::{FastAnswer, FastDone, Heard, read_answer};
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
-use holdfast_proto::ledger::{Details, ReservationId, SentLabels};
+use holdfast_proto::ledger::{Details, ReservationId};
 use tokio::sync::oneshot::error::RecvError;
 
 use crate::client::Client;
@@ -26,8 +26,6 @@ pub(crate) struct AnswerSelection<T> {
     pub(crate) start: Option<OperationId>,
     /// Who sends the command.
     pub(crate) by: Option<Sender>,
-    /// For a reserve: its labels.
-    pub(crate) labels: SentLabels,
     /// For a settlement or a correction: its details.
     pub(crate) details: Details,
     /// For a reserve: its options.
@@ -45,7 +43,6 @@ impl AnswerSelection<Decided> {
             receipt: true,
             start: start.cloned(),
             by: None,
-            labels: SentLabels::NONE,
             details: Details::NONE,
             options: None,
             rate_tokens: None,
@@ -61,7 +58,6 @@ impl AnswerSelection<FastAnswer> {
             receipt: false,
             start: None,
             by: None,
-            labels: SentLabels::NONE,
             details: Details::NONE,
             options: None,
             rate_tokens: None,
@@ -77,7 +73,6 @@ impl AnswerSelection<Brief> {
             receipt: false,
             start,
             by: None,
-            labels: SentLabels::NONE,
             details: Details::NONE,
             options: None,
             rate_tokens: None,
@@ -87,21 +82,15 @@ impl AnswerSelection<Brief> {
 }
 
 impl<T> AnswerSelection<T> {
-    /// Adds the sender and the details of a handle, and its labels unless there are some already.
+    /// Adds the sender and the details of a handle.
     pub(crate) fn with_handle_settings(self, client: &Client) -> Self {
-        let labels = if self.labels.is_empty() { client.labels.clone() } else { self.labels };
         AnswerSelection {
             by: client.sender.clone(),
-            labels,
             details: client.details.clone(),
             options: client.reserve_options.clone(),
             rate_tokens: client.rate_tokens,
             ..self
         }
-    }
-
-    pub(crate) fn with_labels(self, labels: SentLabels) -> Self {
-        AnswerSelection { labels, ..self }
     }
 
     /// The reply to an attempt, with the payload of [`Reply::Done`].

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use holdfast_ceiling::Full;
 use holdfast_client::admission::engine::Refusal;
 use holdfast_client::admission::engine::link::outage::{Outage, OutageCause};
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{ErrorReason, Failure, ReservationId};
 use holdfast_proto::json::{RefusedBy, object};
 use holdfast_proto::ledger::answer::{Reason, Rejection};
@@ -344,11 +344,7 @@ impl ErrorAnswer {
     }
 
     /// The answer to a refused admission.
-    pub(crate) fn from_refusal(
-        refusal: Refusal,
-        request: &NamedRequest,
-        policy: Option<Arc<Policy>>,
-    ) -> Self {
+    pub(crate) fn from_refusal(refusal: Refusal, request: &Request, policy: Option<Arc<Policy>>) -> Self {
         match refusal {
             Refusal::Limit(failure) => ErrorAnswer::from_limit_refusal(failure, request, policy, false),
             Refusal::Unavailable(outage) => ErrorAnswer::ledger_unavailable(&outage),
@@ -367,7 +363,7 @@ impl ErrorAnswer {
     /// The refusal of a limit. Totals and rates have different codes. `has_rate_tokens`: the reserve had a separate amount for rates.
     pub(crate) fn from_limit_refusal(
         failure: Failure,
-        request: &NamedRequest,
+        request: &Request,
         policy: Option<Arc<Policy>>,
         has_rate_tokens: bool,
     ) -> Self {

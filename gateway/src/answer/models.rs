@@ -2,9 +2,9 @@
 //! ambiguous or an API key. All entry points of the gateway check this before they ask the ledger.
 
 use axum::http::StatusCode;
-use holdfast_client::admission::engine::policy::{AmbiguousModel, NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::{AmbiguousModel, Policy};
 use holdfast_client::admission::engine::tools::misplaced_keys::check_model_is_no_key;
-use holdfast_proto::ledger::SentLabels;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::ModelList;
 use serde_json::Map;
 
@@ -49,14 +49,10 @@ pub(crate) fn refuse_key_as_model(model: &str) -> Result<(), ErrorAnswer> {
 /// # Errors
 /// The request must not run. Its model is still set to the best name, so that the usage of a request that has already
 /// run can be reported.
-pub(crate) fn check_model(
-    policy: &Policy,
-    request: &mut NamedRequest,
-    labels: &SentLabels,
-) -> Result<(), ErrorAnswer> {
+pub(crate) fn check_model(policy: &Policy, request: &mut Request) -> Result<(), ErrorAnswer> {
     let Some(requested) = request.model.clone() else { return Ok(()) };
     let requested = requested.as_str();
-    let allowed = policy.allowed_models(request, labels);
+    let allowed = policy.allowed_models(request);
     let models = policy.models_behind(requested);
     let renamed = policy.rename_model(request);
     // An alias may stand for several models. Any of them may answer, so all must be allowed.

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use axum::http::header::{HeaderMap, HeaderName};
 use holdfast_client::admission::engine::Grant;
-use holdfast_client::admission::engine::policy::{ApplicableLimit, NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::{ApplicableLimit, Policy};
 use holdfast_client::{Failure, Tier};
 use holdfast_proto::figures::{self, room};
 use holdfast_proto::ledger::answer::{Reason, Rejection};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::{self, Amounts};
 use holdfast_proto::v1::{QuotaLine, Unit};
 
@@ -19,7 +20,7 @@ const UNITS_OF_BUDGETS: [(Unit, ledger::Unit); 2] =
     [(Unit::Tokens, ledger::Unit::Tokens), (Unit::Micros, ledger::Unit::Micros)];
 
 /// How long the caller of a refused request should wait, ms. `None`: waiting does not help.
-pub(crate) fn wait_ms(failure: &Failure, request: &NamedRequest, policy: Option<&Policy>) -> Option<u64> {
+pub(crate) fn wait_ms(failure: &Failure, request: &Request, policy: Option<&Policy>) -> Option<u64> {
     compute_advice(failure, request, policy, false).wait_ms
 }
 
@@ -36,7 +37,7 @@ pub(super) struct Advice {
 /// `has_rate_tokens`: rates were asked for another amount than the request's, so their rows say nothing about that.
 pub(super) fn compute_advice(
     failure: &Failure,
-    request: &NamedRequest,
+    request: &Request,
     policy: Option<&Policy>,
     has_rate_tokens: bool,
 ) -> Advice {
@@ -71,7 +72,7 @@ pub(crate) struct RemainingQuota {
     /// The limits that count the request.
     pub(super) rows: Vec<QuotaRow>,
     /// The request and the plan by which these limits are found. `None` if the plan is not known.
-    by: Option<Box<(NamedRequest, Arc<Policy>)>>,
+    by: Option<Box<(Request, Arc<Policy>)>>,
     pub(super) tier: Option<Tier>,
     /// The limit that refused, and when it resets, ms. The headers of its unit are about this limit.
     refused_by: Option<(String, Option<u64>)>,
@@ -99,7 +100,7 @@ impl QuotaRow {
     fn new(
         ApplicableLimit { limit, line: row }: ApplicableLimit<'_>,
         policy: &Policy,
-        request: &NamedRequest,
+        request: &Request,
     ) -> QuotaRow {
         let bucket = row.limit.and_then(|burst| Some((policy.rate(limit, request, burst)?, burst)));
         let (amount, window_s) = match bucket {
@@ -137,7 +138,7 @@ impl RemainingQuota {
     pub(crate) fn from_admission(
         rows: &[QuotaLine],
         tier: Tier,
-        request: &NamedRequest,
+        request: &Request,
         policy: &Arc<Policy>,
     ) -> Self {
         let by = Some(Box::new((request.clone(), Arc::clone(policy))));
@@ -151,7 +152,7 @@ impl RemainingQuota {
     pub(crate) fn from_refusal(
         rows: &[QuotaLine],
         rejection: Option<&Rejection>,
-        request: &NamedRequest,
+        request: &Request,
         policy: Option<Arc<Policy>>,
     ) -> Self {
         let refused_by = rejection.map(|no| (no.limit.to_string(), no.reset_at_ms));
@@ -242,7 +243,7 @@ impl RemainingQuota {
 
 impl RemainingQuota {
     /// What is left of the caller's quotas after the admission.
-    pub(crate) fn from_grant(grant: &Grant, request: &NamedRequest) -> RemainingQuota {
+    pub(crate) fn from_grant(grant: &Grant, request: &Request) -> RemainingQuota {
         let mut quota = RemainingQuota::from_admission(grant.quota(), grant.tier(), request, &grant.policy);
         if let Some((hold, reserved)) = grant.budget_hold().zip(grant.reserved()) {
             quota.return_worst_case(hold.amounts, reserved);

@@ -66,12 +66,7 @@ pub(super) async fn accept(
 /// of holds, and reported usage, which gets its row when it is booked.
 pub(super) fn note_uncounted(state: &EnvoyState, described: &DescribedRequest) {
     if !described.is_question() && described.reported.is_empty() && described.hold.is_none() {
-        state.runs.record_finished_run(
-            &described.request,
-            &described.labels,
-            described.used,
-            &described.details,
-        );
+        state.runs.record_finished_run(&described.request, described.used, &described.details);
     }
 }
 

@@ -5,7 +5,6 @@ use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::str::FromStr;
 
-use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, ErrorReason, Failure, Labels, SentLabels, Unit};
 use holdfast_proto::ledger::command::Request;
@@ -27,8 +26,7 @@ use crate::limits::ENVOY_QUESTIONS_MAX;
 #[derive(Debug)]
 pub(super) struct DescribedRequest {
     /// What is reserved. The ledger reserves at least 1 of a unit, even for a question that counts nothing.
-    pub(super) request: NamedRequest,
-    pub(super) labels: SentLabels,
+    pub(super) request: Request,
     /// What is booked.
     pub(super) used: Amounts,
     /// The part of `used` that Envoy reports after the answer. It is booked even if a limit refuses.
@@ -139,7 +137,18 @@ impl DescribedRequest {
         let minimum = Amounts::NONE;
         let hold_ttl_ms = None;
         Ok(DescribedRequest {
-            request: Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms }.into(),
+            request: Request {
+                tenant,
+                user,
+                route,
+                model,
+                other_names: Default::default(),
+                region,
+                labels,
+                amounts,
+                minimum,
+                hold_ttl_ms,
+            },
             // The ledger counts one request if the amount of requests is not given.
             used: used.with(Unit::Requests, used.get(Unit::Requests).unwrap_or(0)),
             reported,
@@ -152,7 +161,6 @@ impl DescribedRequest {
                 .iter()
                 .map(|descriptor| read_subject(names, &counted_labels, widest, descriptor))
                 .collect(),
-            labels,
             details: Details::NONE,
         })
     }
@@ -361,7 +369,7 @@ mod tests {
             &[("tenant", "acme"), ("user", "ada"), ("model", "large")],
         ])
         .unwrap();
-        let Request { tenant, user, route, model, .. } = &described.request.plain;
+        let Request { tenant, user, route, model, .. } = &described.request;
         assert_eq!((tenant.as_str(), route.as_str()), ("acme", "search"));
         assert_eq!((user.as_ref().unwrap().as_str(), model.as_ref().unwrap().as_str()), ("ada", "large"));
         assert_eq!(

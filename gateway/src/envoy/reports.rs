@@ -76,13 +76,7 @@ fn set_aside(state: &EnvoyState, described: &DescribedRequest) {
 
 pub(super) fn usage(state: &EnvoyState, described: &DescribedRequest) -> UsageReport {
     let request = described.request.clone().with_amounts(described.used);
-    state.reports.new_report(
-        request,
-        described.labels.clone(),
-        key(described),
-        Origin::Envoy,
-        described.details.clone(),
-    )
+    state.reports.new_report(request, key(described), Origin::Envoy, described.details.clone())
 }
 
 /// The idempotency key of a report. It is the same for each repetition of the report, also in earlier releases. `None`
@@ -90,7 +84,7 @@ pub(super) fn usage(state: &EnvoyState, described: &DescribedRequest) -> UsageRe
 fn key(described: &DescribedRequest) -> Option<IdempotencyKey> {
     let request_id = described.request_id.as_ref()?;
     let mut hash = Sha256::new();
-    hash.update(described.labels.all().digest_with(described.request.digest()));
+    hash.update(described.request.labels.all().digest_with(described.request.digest()));
     for unit in Unit::ALL {
         hash.update(described.used.get(unit).unwrap_or(0).to_le_bytes());
     }

@@ -94,7 +94,7 @@ impl EnvoyService {
             redact_request_model(&mut described.request);
             if let Some(policy) = policy {
                 // What was used is booked, also with a model that is not allowed.
-                let _ = check_model(policy, &mut described.request, &described.labels);
+                let _ = check_model(policy, &mut described.request);
             }
         }
         Ok(described)
@@ -143,12 +143,7 @@ impl EnvoyService {
         // Without a plan, the request's labels could not be read above, so the request cannot be decided.
         let policy = policy.ok_or_else(|| DecisionError::Unavailable(OutageCause::NoPlan.into()))?;
         let _slots = self.state.shards.count_slots(&described.request, &policy);
-        match self
-            .state
-            .admission
-            .admit(&described.request, &described.labels, self.options(&described, until))
-            .await
-        {
+        match self.state.admission.admit(&described.request, self.options(&described, until)).await {
             Ok(grant) => booking::accept(&self.state, grant, &described, until, permit).await,
             Err(refusal) => self.answer_refusal(&described, refusal),
         }
@@ -171,7 +166,7 @@ impl EnvoyService {
         full: Full,
     ) -> Result<RateLimitResponse, DecisionError> {
         let options = self.options(described, until);
-        match self.state.admission.admit_at_ceiling(&described.request, &described.labels, options, full) {
+        match self.state.admission.admit_at_ceiling(&described.request, options, full) {
             Ok(grant) => {
                 booking::note_uncounted(&self.state, described);
                 Ok(build_admission(described, &grant))
@@ -306,7 +301,7 @@ fn check_new_request(policy: Option<&Policy>, described: &mut DescribedRequest) 
     if let Some(model) = &described.request.model {
         refuse_key_as_model(model.as_str())?;
     }
-    policy.map_or(Ok(()), |policy| check_model(policy, &mut described.request, &described.labels))
+    policy.map_or(Ok(()), |policy| check_model(policy, &mut described.request))
 }
 
 /// The path of Envoy's calls.

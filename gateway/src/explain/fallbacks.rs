@@ -47,7 +47,7 @@ impl Trial<'_> {
             if let Some(fallback) = next.group.fallback() {
                 return Some(fallback.to_owned());
             }
-            let is_frozen = site.admission.is_model_frozen(request, &self.labels, next.model());
+            let is_frozen = site.admission.is_model_frozen(request, next.model());
             candidates.skip_refused(&next.group, is_frozen);
         }
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use holdfast_client::admission::engine::Admission;
-use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::{CallError, ErrorReason, Failure, Unit, v1};
 use holdfast_proto::figures::add_cost_at;
 use holdfast_proto::ledger::command::Request;
@@ -141,7 +140,7 @@ impl Trial<'_> {
             let is_forwarded = upstreams.list_supporting(api, affinity).next().is_some();
             return if is_forwarded { Forwarding::NoUpstream } else { Forwarding::NoApi };
         };
-        let allowed = self.policy.allowed_models(request, &self.labels);
+        let allowed = self.policy.allowed_models(request);
         let models = RequestedModels { policy: self.policy, request, name, further: &[] };
         match keep_allowed(&allowed, &mut serving, std::iter::once(name))
             .and_then(|()| models.name_each(serving))
@@ -176,7 +175,7 @@ impl Trial<'_> {
                 .max_by_key(|resolved| (resolved.price.is_none(), resolved.price_sum()))
                 .and_then(|resolved| resolved.price.clone());
 
-            let mut named = NamedRequest::new(request.clone(), group.ledger_names.clone());
+            let mut named = group.ledger_names.clone().give_to(request.clone());
             let forecast = forecast_first_turn(&named, self.prompt_tokens, usual_completion);
             let lines = self.list_attempts(site, &named, &candidates, forecast);
             let counts_money = self.policy.counts_money(&named);
@@ -205,7 +204,7 @@ impl Trial<'_> {
     fn list_attempts(
         &self,
         site: &Site<'_>,
-        request: &NamedRequest,
+        request: &Request,
         candidates: &Candidates,
         forecast: Option<TokenForecast>,
     ) -> v1::ExplainLines {
@@ -221,10 +220,9 @@ impl Trial<'_> {
         v1::ExplainLines { attempts, is_complete: site.config.fallbacks.is_empty() }
     }
 
-    async fn predict_unforwarded(&self, request: Request) -> Result<Prediction, CallError> {
-        let mut request = NamedRequest::from(request);
+    async fn predict_unforwarded(&self, mut request: Request) -> Result<Prediction, CallError> {
         // Both checks need the caller's name of the model, which `complete_request` may replace.
-        let checked = check_model(self.policy, &mut request.clone(), &self.labels);
+        let checked = check_model(self.policy, &mut request.clone());
         let lacks_price = request.model.as_ref().is_some_and(|requested| {
             let (_name, resolved) = self.policy.resolve_for_hold(requested.as_str());
             resolved.price.is_none()

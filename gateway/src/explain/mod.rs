@@ -11,9 +11,9 @@ mod planned;
 
 use std::collections::BTreeSet;
 
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::usage::is;
-use holdfast_client::{CallError, Client, Failure, Key, SentLabels, v1};
+use holdfast_client::{CallError, Client, Failure, Key, v1};
 use holdfast_proto::json::explained_refusal;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
@@ -32,8 +32,6 @@ pub struct Trial<'a> {
     pub policy: &'a Policy,
     /// What is known of the upstreams.
     pub knowledge: Knowledge<'a>,
-    /// The request's labels.
-    pub labels: SentLabels,
     /// How many of the request's tokens are input.
     pub prompt_tokens: u64,
     /// If not, lines and the quotas of providers do not count, and only the first way is tried.
@@ -56,7 +54,7 @@ pub struct Prediction {
     /// The ledger's answer.
     pub answer: v1::ExplainResponse,
     /// The request as the ledger got it.
-    pub request: NamedRequest,
+    pub request: Request,
     /// A limit counts money, and the model has no price.
     pub is_unpriced: bool,
     /// Why a real request may get another decision.
@@ -76,7 +74,7 @@ enum Outcome {
 }
 
 impl Prediction {
-    fn new(answer: v1::ExplainResponse, request: NamedRequest) -> Prediction {
+    fn new(answer: v1::ExplainResponse, request: Request) -> Prediction {
         Prediction {
             answer,
             request,
@@ -194,7 +192,7 @@ impl Trial<'_> {
     }
 
     /// The upstreams that have lately answered the model of a request. Empty if the caller sees no such row of the usage record.
-    async fn find_answering_upstreams(&self, request: &NamedRequest) -> BTreeSet<String> {
+    async fn find_answering_upstreams(&self, request: &Request) -> BTreeSet<String> {
         let filters = vec![is("model", request.model.as_ref().map(ModelName::as_str)), is("status", ["200"])];
         let from_ms = self.client.ask_ledger_ms().await.saturating_sub(ANSWERS_COUNT_MS);
         let selection = Some(v1::UsageSelection { from_ms, filters, ..Default::default() });
@@ -206,13 +204,12 @@ impl Trial<'_> {
 
     async fn ask_ledger(
         &self,
-        request: &NamedRequest,
+        request: &Request,
         rate_tokens: Option<u64>,
         lines: Option<v1::ExplainLines>,
     ) -> Result<v1::ExplainResponse, CallError> {
-        let client = self.client.with_labels(self.labels.clone()).with_other_names(&request.other_names);
         let lines = lines.filter(|_| self.is_thorough);
-        client.with_rate_tokens(rate_tokens).explain_with(&request.plain.clone().into(), lines).await
+        self.client.clone().with_rate_tokens(rate_tokens).explain_with(&request.clone().into(), lines).await
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::{CallError, ErrorReason, Failure, v1};
 use holdfast_proto::ledger::command::Request;
 
@@ -15,11 +14,10 @@ use crate::forecast::{QuotaTarget, forecast_first_turn, predict_rate_tokens};
 impl Trial<'_> {
     pub(super) async fn predict_from_plan(
         &self,
-        request: Request,
+        mut request: Request,
         upstream: Option<&str>,
     ) -> Result<Prediction, CallError> {
         let model_refusal = self.check_allowed_models(&request);
-        let mut request = NamedRequest::from(request);
         self.policy.complete_request(&mut request, self.prompt_tokens, upstream);
         let attempts = self.list_planned_attempts(&request, upstream);
         let ask = async |attempts: Vec<v1::UpstreamAttempt>| {
@@ -57,11 +55,7 @@ impl Trial<'_> {
     }
 
     /// The attempts at `upstream`, or else at each upstream that a quota of the model names.
-    fn list_planned_attempts(
-        &self,
-        request: &NamedRequest,
-        upstream: Option<&str>,
-    ) -> Vec<v1::UpstreamAttempt> {
+    fn list_planned_attempts(&self, request: &Request, upstream: Option<&str>) -> Vec<v1::UpstreamAttempt> {
         let Some(model) = &request.model else { return Vec::new() };
         let planned =
             self.policy.plan().limits.iter().flat_map(|limit| limit.upstreams()).map(String::as_str);
@@ -76,7 +70,7 @@ impl Trial<'_> {
             .collect()
     }
 
-    pub(super) fn predict_default_rate_tokens(&self, request: &NamedRequest) -> Option<u64> {
+    pub(super) fn predict_default_rate_tokens(&self, request: &Request) -> Option<u64> {
         predict_rate_tokens(
             self.policy,
             request,
@@ -88,7 +82,7 @@ impl Trial<'_> {
     /// The refusal of a model that a list of the plan lacks. A gateway also accepts an alias of a listed model, so the message says that.
     fn check_allowed_models(&self, request: &Request) -> Option<Failure> {
         let model = request.model.as_ref()?.as_str();
-        let allowed = self.policy.allowed_models(request, &self.labels);
+        let allowed = self.policy.allowed_models(request);
         let (list_name, list) = allowed.find_refusing_list(model, model)?;
         let (exception, models) = if list.models.is_empty() {
             ("", "no model".to_owned())

@@ -4,7 +4,8 @@
 mod quotas;
 
 use holdfast_client::Unit;
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Rule, TokenClasses, TokenWeights};
 
 pub(crate) use self::quotas::{QuotaLimit, QuotaTarget};
@@ -93,7 +94,7 @@ impl TokenForecast {
 }
 
 /// The `counts` of a request's rates. `None` if it has no rates.
-pub(crate) fn find_rate_weights(policy: &Policy, request: &NamedRequest) -> Option<Vec<TokenWeights>> {
+pub(crate) fn find_rate_weights(policy: &Policy, request: &Request) -> Option<Vec<TokenWeights>> {
     let weights = Vec::from_iter(policy.rates_for(request).map(|rate| rate.counts));
     (!weights.is_empty()).then_some(weights)
 }
@@ -102,7 +103,7 @@ pub(crate) fn find_rate_weights(policy: &Policy, request: &NamedRequest) -> Opti
 /// beyond the prompt are the maximum of one completion. `None` if a gateway would send no such number.
 pub(crate) fn predict_rate_tokens(
     policy: &Policy,
-    request: &NamedRequest,
+    request: &Request,
     prompt: u64,
     usual_completion: Option<u64>,
 ) -> Option<u64> {
@@ -112,7 +113,7 @@ pub(crate) fn predict_rate_tokens(
 
 /// `None` if the request names no tokens.
 pub(crate) fn forecast_first_turn(
-    request: &NamedRequest,
+    request: &Request,
     prompt: u64,
     usual_completion: Option<u64>,
 ) -> Option<TokenForecast> {

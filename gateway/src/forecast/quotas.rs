@@ -1,10 +1,11 @@
 //! Finds the quotas that count an attempt at an upstream, and describes the attempt for the ledger.
 
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Unit, v1};
 use holdfast_proto::convert::commands::encode_attempt;
 use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::capacity::UpstreamAttempt;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::RouteName;
 use holdfast_proto::ledger::plan::TokenWeights;
 
@@ -79,7 +80,7 @@ impl QuotaTarget<'_> {
     pub(crate) fn predict_attempt(
         self,
         policy: &Policy,
-        request: &NamedRequest,
+        request: &Request,
         forecast: Option<TokenForecast>,
     ) -> Option<v1::UpstreamAttempt> {
         let weights = Vec::from_iter(self.list_limits(policy).iter().filter_map(|limit| limit.weights));

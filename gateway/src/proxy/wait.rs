@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_client::admission::engine::{AdmissionWaiter, Refusal};
-use holdfast_client::{Rejection, SentLabels, Slot, Turn};
+use holdfast_client::{Rejection, Slot, Turn};
 use holdfast_proto::ledger::command::Request;
 use tokio::sync::oneshot::Sender;
 use tracing::Span;
@@ -167,7 +167,6 @@ impl LineWait {
                 services: Arc::clone(services),
                 began: Instant::now(),
                 request: incoming.request.clone(),
-                labels: incoming.labels.clone(),
                 rejection: None,
                 _span: spans::wait_for_limit(pause.rejection.as_ref().map(|no| no.limit.as_str())),
             })
@@ -239,7 +238,6 @@ struct WaitRecord {
     services: Arc<Services>,
     began: Instant,
     request: Request,
-    labels: SentLabels,
     rejection: Option<Rejection>,
     _span: Span,
 }
@@ -248,11 +246,7 @@ impl Drop for WaitRecord {
     fn drop(&mut self) {
         self.services.metrics.wait_seconds.observe(self.began.elapsed().as_secs_f64());
         if let Some(rejection) = &self.rejection {
-            self.services.admission.count_refusal(
-                &Refusal::Limit(rejection.into()),
-                &self.request,
-                &self.labels,
-            );
+            self.services.admission.count_refusal(&Refusal::Limit(rejection.into()), &self.request);
         }
     }
 }

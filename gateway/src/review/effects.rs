@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy, list_freeze_scopes};
+use holdfast_client::admission::engine::policy::{Policy, list_freeze_scopes};
 use holdfast_client::{Amounts, Client, v1};
 use holdfast_proto::ErrorReason;
 use holdfast_proto::json::words::argument;
@@ -211,18 +211,20 @@ pub fn why_no_effect(plan: &Plan, subject: &LineageId) -> Option<String> {
 /// The name under which gateways count the subject's model. `None` if that is the subject's own spelling.
 pub fn find_counted_name(policy: &Policy, subject: &v1::LimitSubject) -> Option<String> {
     // Only a request can be renamed, so build one. Placeholders fill the fields that the subject lacks.
-    let mut request = NamedRequest::from(Request {
+    let mut request = Request {
         tenant: subject.tenant.as_deref().unwrap_or("any").parse().ok()?,
         user: subject.user().parse().ok(),
         route: subject.route.as_deref().unwrap_or("chat.generate").parse().ok()?,
         model: Some(subject.model().parse().ok()?),
         region: subject.region().parse().ok(),
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE,
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
-    });
+    };
     policy.rename_model(&mut request).ok()?;
-    request.plain.model.map(|name| name.to_string()).filter(|name| name != subject.model())
+    request.model.map(|name| name.to_string()).filter(|name| name != subject.model())
 }
 
 impl Review {

@@ -41,6 +41,8 @@ async fn ways_in(
         route: "later".parse().unwrap(),
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: holdfast_client::Amounts::NONE.with(holdfast_client::Unit::Tokens, 1),
         minimum: Default::default(),
         hold_ttl_ms: None,

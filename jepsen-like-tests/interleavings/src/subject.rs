@@ -277,7 +277,18 @@ impl Subject {
         let FreezeScope { tenant, user, route, model, region, .. } = self.freeze_scope()?;
         let amounts = Amounts::NONE.with(Unit::Tokens, 1);
         let minimum = Amounts::NONE;
-        Some(Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None })
+        Some(Request {
+            tenant,
+            user,
+            route,
+            model,
+            region,
+            other_names: Default::default(),
+            labels: Default::default(),
+            amounts,
+            minimum,
+            hold_ttl_ms: None,
+        })
     }
 
     /// The freeze of a subject with a tenant and a route.

@@ -81,6 +81,8 @@ mod tests {
             route: GATEWAY_ROUTE.parse().unwrap(),
             model: None,
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE,
             minimum: Amounts::NONE,
             hold_ttl_ms: None,

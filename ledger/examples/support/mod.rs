@@ -103,6 +103,8 @@ pub fn request(tenant: u64, user: u64) -> Result<Request, Box<dyn Error>> {
         route: "chat".parse()?,
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE.with(Unit::Tokens, 400),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

@@ -78,9 +78,7 @@ impl Book {
         let (route, generation) = match shard.and_then(|id| self.shard(id)) {
             Some(shard) => (&shard.route, shard.generation),
             None => {
-                let route = self
-                    .plan()
-                    .and_then(|published| published.plan.route_for_named(request, &run.other_names));
+                let route = self.plan().and_then(|published| published.plan.route_for(request));
                 (route.map_or(&request.route, |route| &route.name), self.header.generation)
             }
         };

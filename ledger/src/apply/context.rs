@@ -13,6 +13,7 @@ use crate::usage::Details;
 /// What was sent with a command. A plain command has no sender, labels, options or details.
 pub(crate) struct CommandContext<'a> {
     pub(crate) sender: Option<&'a Sender>,
+    /// Only for a command that has no request.
     pub(crate) labels: &'a SentLabels,
     pub(crate) options: &'a ReserveOptions,
     /// They go into the command's row of the usage record.

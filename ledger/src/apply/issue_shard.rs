@@ -15,9 +15,7 @@ use crate::command::Request;
 use crate::event::EventKind;
 use crate::exact::Exact;
 use crate::ids::{GatewayName, LimitId, RouteName};
-use crate::labels::SentLabels;
 use crate::limits::{DURATION_MS_MAX, GATEWAY_KEPT_MS, SHARDS_MAX};
-use crate::plan::OtherNames;
 use crate::plan::{Emergency, Level, OnUnavailable};
 use crate::record::{Lane, Leg, Lineage};
 use crate::rules::SHARD_SLOTS;
@@ -55,6 +53,8 @@ impl ShardSubject {
             route: self.route.clone(),
             model: self.model.clone(),
             region: self.region.clone(),
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts,
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
@@ -63,18 +63,14 @@ impl ShardSubject {
 }
 
 impl Book {
-    pub(super) fn apply_issue_shard(
-        &mut self,
-        issue: &IssueShard,
-        other_names: &OtherNames,
-    ) -> Result<Answer, Refusal> {
+    pub(super) fn apply_issue_shard(&mut self, issue: &IssueShard) -> Result<Answer, Refusal> {
         check_amounts(issue)?;
         let start = self.check_holder(issue)?;
         self.extend_registration(issue.holder.name());
         // If the id is known, this command extends the shard at that index. Otherwise it creates a shard.
         let known = self.derived.shards.find(issue.id);
         match known {
-            Some(row_index) => self.check_same_shard(row_index, issue, other_names)?,
+            Some(row_index) => self.check_same_shard(row_index, issue)?,
             None => {
                 self.check_id_time_is_fresh(issue.id.time_ms(), self.header.clock_ms)?;
                 if self.shards.len() >= SHARDS_MAX {
@@ -83,10 +79,9 @@ impl Book {
                 self.check_accounts_under_old_rules(Lane::Enforced)?;
             }
         }
-        let request = issue.subject.request(issue.amounts);
-        self.with_path(&request, other_names, SentLabels::none(), |book, path| {
-            book.issue_on_path(path, issue, start, known)
-        })
+        let request =
+            Request { other_names: issue.other_names.clone(), ..issue.subject.request(issue.amounts) };
+        self.with_path(&request, |book, path| book.issue_on_path(path, issue, start, known))
     }
 
     /// Only the latest process of a gateway gets shards, and only with a signing key of the book.
@@ -113,16 +108,11 @@ impl Book {
         }
     }
 
-    fn check_same_shard(
-        &self,
-        row_index: u32,
-        issue: &IssueShard,
-        other_names: &OtherNames,
-    ) -> Result<(), Refusal> {
+    fn check_same_shard(&self, row_index: u32, issue: &IssueShard) -> Result<(), Refusal> {
         let row = self.shards.get(row_index);
         let same = row.holder == issue.holder
             && row.subject == issue.subject
-            && row.other_names == *other_names
+            && row.other_names == issue.other_names
             && row.amounts.unit_bits() == issue.amounts.unit_bits();
         if same && row.state == ShardState::Issued {
             Ok(())
@@ -158,7 +148,7 @@ impl Book {
         let legs = self.move_to_shard(path, &more, known.is_none(), issue.holder.returns_unused());
         let row_index = match known {
             Some(row_index) => row_index,
-            None => self.insert_shard(issue, &path.other_names, &terms),
+            None => self.insert_shard(issue, &terms),
         };
         self.write_issue(row_index, issue, start, &terms, &more, &legs);
         if let ShardHolder::Limiter { actor, .. } = &issue.holder {
@@ -339,7 +329,7 @@ impl Book {
     }
 
     /// An empty row, for [`Book::write_issue`] to fill.
-    fn insert_shard(&mut self, issue: &IssueShard, other_names: &OtherNames, terms: &ShardTerms) -> u32 {
+    fn insert_shard(&mut self, issue: &IssueShard, terms: &ShardTerms) -> u32 {
         let shard = Shard {
             id: issue.id,
             holder: issue.holder.clone(),
@@ -361,7 +351,7 @@ impl Book {
             key: None,
             end: None,
         };
-        let other_names = other_names.clone();
+        let other_names = issue.other_names.clone();
         let row_index = self.shards.insert(ShardRow { shard, slot_return: SlotReturn::AtEnd, other_names });
         self.derived.shards.add(row_index, self.shards.get(row_index));
         row_index

@@ -24,8 +24,8 @@ use crate::member::RetireMember;
 use crate::registry::WriteEntry;
 use crate::rules::{
     ACT_EVENTS, CEILING_REFUSALS, DISPUTES, KEY_OPTIONS, LABELS_NEED, MEMBER_CHANGES, Need, RECORD_NEED,
-    REFUNDS, REGISTRY, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_freeze, need_of_holder,
-    need_of_shards, need_of_webhook, needs_version,
+    REFUNDS, REGISTRY, SENDERS, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_freeze,
+    need_of_holder, need_of_shards, need_of_webhook, needs_version,
 };
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
 use crate::traffic::ReportTraffic;
@@ -198,7 +198,7 @@ table::commands! {
     }
     /// Issue an emergency shard, or extend it and fill it up.
     IssueShard(Box<IssueShard>) {
-        apply: book.apply_issue_shard(it, &context.options.other_names),
+        apply: book.apply_issue_shard(it),
         needs: need_of_shards(),
         actor: if let ShardHolder::Limiter { actor, .. } = &mut it.holder { Some(actor) } else { None },
     }
@@ -227,7 +227,7 @@ table::commands! {
     /// Add rows to the usage record for requests that ran without the ledger.
     AddRuns(AddRuns) {
         apply: Ok(book.apply_add_runs(it)),
-        needs: it.runs.iter().find_map(|run| run.other_names.need()).or_else(|| Some(RECORD_NEED.clone())),
+        needs: it.runs.iter().find_map(|run| run.request.other_names.need()).or_else(|| Some(RECORD_NEED.clone())),
         actor: None,
         cost: it.runs.len(),
     }
@@ -278,6 +278,10 @@ impl Book {
     pub(crate) fn apply_command(&mut self, command: &Command, shortcuts: &mut Shortcuts) -> CommandOutcome {
         if let Some(refusal) = self.check_rules(command) {
             return Answer::Refused(refusal).into();
+        }
+        // Nodes of earlier releases ignore the labels of a credential, so all nodes do until their version is active.
+        if self.header.rules_version < SENDERS && !command.labels().is_empty() {
+            return self.apply_command(&command.clone().with_labels(SentLabels::NONE), shortcuts);
         }
         let (command, context) = CommandContext::unpack(command, self.header.rules_version);
         if context.caller().is_some() && self.changes_gateway_reservation(command) {

@@ -35,7 +35,7 @@ impl Book {
             id,
             attempt: 1,
             request,
-            request_digest: context.labels.named.digest_with(report.digest()),
+            request_digest: report.request.labels.named.digest_with(report.digest()),
             key,
         };
         let settled = self.find_settlement_of(report);
@@ -66,7 +66,7 @@ impl Book {
             self.check_events(&report.request.tenant)?;
         }
         let operation = id.to_string().parse().map_err(|error| invalid("id", format!("{error}")))?;
-        self.with_path(&report.request, &context.options.other_names, context.labels, |book, path| {
+        self.with_path(&report.request, |book, path| {
             book.report_on_path(path, &reserve, (used, estimated.is_some()), operation, context)
         })
     }

@@ -16,7 +16,7 @@ impl Book {
         shortcuts: &mut Shortcuts,
     ) -> Result<CommandOutcome, Refusal> {
         check_gateway_options(context.options, context.is_by_gateway())?;
-        let reserve = &*reserve.with_labels_in_digest(&context.labels.named);
+        let reserve = &*reserve.with_labels_in_digest();
         let request = &reserve.request;
 
         // A repeat gets the answer of the first time, whatever has changed since.

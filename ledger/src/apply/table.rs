@@ -37,7 +37,7 @@ macro_rules! commands {
             Sent {
                 /// Who sends it.
                 by: Option<Sender>,
-                /// Its labels.
+                /// The labels of a command that has no request.
                 labels: SentLabels,
                 /// What the sender knows of the request, for the row of the usage record.
                 details: Details,
@@ -65,9 +65,6 @@ macro_rules! commands {
                     $(Command::$name($it) => table::or!($($cost)?, 1),)*
                     Command::Sent { .. } | Command::Tick | Command::RaiseRules { .. } => 1,
                 };
-                if !matches!(self, Command::Sent { .. }) {
-                    return plain;
-                }
                 let bytes = self.labels().bytes().plus(self.details().len()).plus(self.other_names().bytes());
                 plain.plus(bytes / LABEL_BYTES_PER_COST)
             }
@@ -95,8 +92,6 @@ macro_rules! commands {
             pub(crate) fn need_for_kind(&self) -> Option<Need> {
                 match self {
                     $(Command::$name($it) => $needs,)*
-                    Command::Sent { options: Some(options), .. } if options.matter_to_book() => options.need(),
-                    Command::Sent { labels, .. } if !labels.named.is_empty() => Some(LABELS_NEED.clone()),
                     Command::Sent { command, .. } => command.need_for_kind(),
                     Command::Tick | Command::RaiseRules { .. } => None,
                 }

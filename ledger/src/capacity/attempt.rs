@@ -4,6 +4,7 @@
 use super::ReserveOptions;
 use crate::command::Request;
 use crate::ids::{ModelName, RouteName, UpstreamName};
+use crate::labels::SentLabels;
 use crate::plan::OtherNames;
 use crate::unit::{Amounts, Unit};
 
@@ -28,7 +29,9 @@ impl UpstreamAttempt {
         Request {
             route: self.route.clone(),
             model: self.model.clone(),
+            other_names: self.other_names.clone(),
             region: None,
+            labels: SentLabels::NONE,
             amounts: Amounts::NONE.with(Unit::Tokens, self.tokens),
             // With a minimum, the ledger cuts an amount that exceeds the limit's burst, instead of refusing it.
             minimum: Amounts::NONE.with(Unit::Tokens, 1),
@@ -38,11 +41,6 @@ impl UpstreamAttempt {
 
     /// The options of that reserve.
     pub fn to_options(&self) -> ReserveOptions {
-        ReserveOptions {
-            upstream: Some(self.upstream.clone()),
-            full_rate: true,
-            other_names: self.other_names.clone(),
-            ..ReserveOptions::default()
-        }
+        ReserveOptions { upstream: Some(self.upstream.clone()), full_rate: true, ..ReserveOptions::default() }
     }
 }

@@ -1,5 +1,5 @@
 //! The options of a reserve command. A caller can choose to wait for a full limit instead of being refused. A gateway
-//! can reserve on the quota of an upstream for one attempt to call it, and list the other names of the model.
+//! can reserve on the quota of an upstream for one attempt to call it.
 //! It can also give the request's rates an amount of their own, and tell its budgets the worst case.
 
 mod attempt;
@@ -12,13 +12,12 @@ pub use self::attempt::UpstreamAttempt;
 pub use self::line::{BalanceDemand, Demand, LineRefusal, Waiting};
 pub use self::worst_case::{BudgetHold, WorstCase};
 use crate::ids::{ReservationId, UpstreamName};
-use crate::plan::OtherNames;
 use crate::rules::{
     BUDGET_HOLDS, KEYED_RETRIES, Need, PROVIDER_QUOTAS, RATE_TOKENS, STATED_MONEY, needs_version,
 };
 
-/// What a reserve says beside its request. It is no part of the request's digest. A report and the issue of a shard can
-/// have only `other_names`, and a settlement only `rate_tokens`.
+/// What a reserve says beside its request. It is no part of the request's digest. A settlement can have only
+/// `rate_tokens`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReserveOptions {
     /// Set if the caller would wait for a full limit. Only the leader reads this; it is not written to the log.
@@ -28,8 +27,6 @@ pub struct ReserveOptions {
     /// For a request with a minimum. If true, only a budget may reduce the grant to what it has left now. A rate or a
     /// concurrency cap reduces it only to its maximum, and refuses if it has less than that grant now.
     pub full_rate: bool,
-    /// The other names of the request's model.
-    pub other_names: OtherNames,
     /// Only for a gateway. If the idempotency key belongs to another reservation that a gateway runs or ran, the answer is its
     /// receipt, whatever the digest. A digest has the amounts and the counted name, so a new price would make a retry a conflict.
     /// The gateway must compare the two requests itself.
@@ -64,7 +61,6 @@ impl ReserveOptions {
             wait: None,
             upstream: None,
             full_rate: false,
-            other_names: OtherNames::NONE,
             key_only: false,
             rate_tokens: None,
             next_attempt: None,
@@ -93,7 +89,6 @@ impl ReserveOptions {
             || self.rate_tokens.is_some()
             || self.worst_case.is_some()
             || self.needs_money
-            || !self.other_names.is_empty()
     }
 
     /// The version requirement of the newest option that is set.
@@ -110,9 +105,9 @@ impl ReserveOptions {
         if self.rate_tokens.is_some() {
             return needs_version(RATE_TOKENS, "a command with `rate_tokens`");
         }
-        if self.other_names.is_empty() && self.matter_to_book() {
+        if self.matter_to_book() {
             return needs_version(PROVIDER_QUOTAS, "a reserve with `upstream` or `full_rate`");
         }
-        self.other_names.need()
+        None
     }
 }

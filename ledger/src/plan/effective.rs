@@ -50,19 +50,14 @@ impl Plan {
         self.routes.iter().find(|route| route.name == *name)
     }
 
-    /// The route that admits a request: the first whose match fits.
+    /// The route that admits a request: the first whose match fits. The order of the model's names does not matter.
     pub fn route_for(&self, request: &Request) -> Option<&Route> {
-        self.route_for_named(request, OtherNames::none())
+        self.routes.get(self.find_route_index(request)?)
     }
 
-    /// As [`Plan::route_for`], for a model with other names. The order of the routes decides, not that of the names.
-    pub fn route_for_named(&self, request: &Request, other_names: &OtherNames) -> Option<&Route> {
-        self.routes.get(self.find_route_index(request, other_names)?)
-    }
-
-    /// The index of [`Plan::route_for_named`] among the routes.
-    pub fn find_route_index(&self, request: &Request, other_names: &OtherNames) -> Option<usize> {
-        self.routes.iter().position(|route| route.matches.matches_named(request, other_names))
+    /// The index of [`Plan::route_for`] among the routes.
+    pub fn find_route_index(&self, request: &Request) -> Option<usize> {
+        self.routes.iter().position(|route| route.matches.matches(request))
     }
 
     /// What the emergency shard of a request is for. If no route and no global or tenant limit distinguishes models (or
@@ -97,16 +92,7 @@ impl Plan {
 
     /// The limits that [may apply](Limit::applies_to) to a request, sorted by id.
     pub fn limits_for<'a>(&'a self, request: &'a Request) -> impl Iterator<Item = &'a Limit> + 'a {
-        self.limits_for_named(request, OtherNames::none())
-    }
-
-    /// As [`Plan::limits_for`], for a model with other names. Each limit comes once, however many names fit it.
-    pub fn limits_for_named<'a>(
-        &'a self,
-        request: &'a Request,
-        other_names: &'a OtherNames,
-    ) -> impl Iterator<Item = &'a Limit> + 'a {
-        self.limits.iter().filter(move |limit| limit.applies_to_named(request, other_names))
+        self.limits.iter().filter(move |limit| limit.applies_to(request))
     }
 
     /// Whether any limit describes a provider's quota.
@@ -195,26 +181,15 @@ impl Limit {
     /// Whether the limit applies to a request, whatever its amounts are. A limit of the user level applies only to requests
     /// with a user. This does not look at tenants, tiers and labels, which may still rule it out.
     pub fn applies_to(&self, request: &Request) -> bool {
-        self.applies_to_named(request, OtherNames::none())
-    }
-
-    /// As [`Limit::applies_to`], for a model with other names.
-    pub fn applies_to_named(&self, request: &Request, other_names: &OtherNames) -> bool {
         !self.is_upstream_limit()
             && (self.scope.level != Level::User || request.user.is_some())
-            && self.matches.matches_named(request, other_names)
+            && self.matches.matches(request)
     }
 
     /// Whether the limit applies to a request with these labels, whose tenant has this tier.
     #[inline]
-    pub fn applies_with(
-        &self,
-        request: &Request,
-        other_names: &OtherNames,
-        labels: &Labels,
-        tier: Option<&TierId>,
-    ) -> bool {
-        self.applies_to_named(request, other_names)
+    pub fn applies_with(&self, request: &Request, labels: &Labels, tier: Option<&TierId>) -> bool {
+        self.applies_to(request)
             && self.labels.iter().all(|name| labels.get(name).is_some())
             && self.audience.find_mismatch(&request.tenant, tier, labels, |_| true).is_none()
     }

@@ -21,15 +21,10 @@ pub struct Match {
 }
 
 impl Match {
-    /// Whether a request matches: every part that is present has a pattern that fits.
+    /// Whether a request matches: every part that is present has a pattern that fits. Any name of the model may fit.
     pub fn matches(&self, request: &Request) -> bool {
-        self.matches_named(request, OtherNames::none())
-    }
-
-    /// As [`Match::matches`], for a model with other names: any of its names may fit.
-    pub fn matches_named(&self, request: &Request, other_names: &OtherNames) -> bool {
         part_matches(&self.route, Some(request.route.as_str()))
-            && self.takes_any_name(request.model.as_ref().map(|name| name.as_str()), other_names)
+            && self.takes_any_name(request.model.as_ref().map(|name| name.as_str()), &request.other_names)
             && part_matches(&self.region, request.region.as_ref().map(|name| name.as_str()))
     }
 

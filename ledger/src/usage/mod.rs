@@ -296,9 +296,7 @@ pub struct Run {
     pub shard: Option<ShardId>,
     /// Who ran what. Its `amounts` are the usage, without defaults.
     pub request: Request,
-    /// The other names of its model.
-    pub other_names: OtherNames,
-    /// The labels of the caller and of its credential.
+    /// The labels of the caller and of its credential. A run does not keep them apart, so its request has none.
     pub labels: Labels,
     /// The ledger's time of its start as the gateway knew it, ms.
     pub started_at_ms: u64,

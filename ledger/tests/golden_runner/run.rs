@@ -227,21 +227,14 @@ impl Run {
             }
             "explain" => match self.described(text, |book, command, now_ms| {
                 let Command::Reserve(reserve) = command.plain() else { unreachable!() };
-                book.explain_named(
-                    &reserve.request,
-                    command.other_names(),
-                    command.options().rate_tokens,
-                    command.labels(),
-                    now_ms,
-                )
+                book.explain(&reserve.request, command.options().rate_tokens, now_ms)
             }) {
                 Ok(found) => labels::explanation(&found),
                 Err(refusal) => vec![show::refusal(&refusal)],
             },
             "lines" => self.described(text, |book, command, now_ms| {
                 let Command::Reserve(reserve) = command.plain() else { unreachable!() };
-                let lines =
-                    book.quota_of_request(&reserve.request, command.other_names(), command.labels(), now_ms);
+                let lines = book.quota_of_request(&reserve.request, now_ms);
                 lines.iter().map(show::quota).collect()
             }),
             "amounts" => self.book.amounts_after(None, None).map(labels::amount).collect(),
@@ -297,7 +290,8 @@ impl Run {
             rules_version: None,
         };
         // The other replica previews the command first. The preview must match the answer and change nothing.
-        let is_previewed = !matches!(command, Command::Sent { by: Some(_), options: None, .. });
+        let is_previewed = !matches!(command, Command::Sent { by: Some(_), options: None, .. })
+            || !command.other_names().is_empty();
         let previewed = match command.plain() {
             Command::Reserve(_) if is_previewed && header.epoch_bounds.is_empty() && !self.timers_due() => {
                 Some(self.twin.preview_command(command, self.now_ms).map(|(refusal, _)| refusal))
@@ -428,8 +422,6 @@ impl Run {
             wait: None,
             upstream: words.option("upstream").map(|name| name.parse().unwrap()),
             full_rate: words.option("rate") == Some("full"),
-            other_names: OtherNames::new(words.option("names").into_iter().flat_map(|list| list.split(',')))
-                .unwrap(),
             key_only: words.option("only") == Some("key"),
             rate_tokens: words.option("rate_tokens").map(|amount| amount.parse().unwrap()),
             next_attempt: None,
@@ -443,9 +435,12 @@ impl Run {
             .map(Box::new),
             needs_money: words.option("needs") == Some("money"),
         };
+        let other_names =
+            OtherNames::new(words.option("names").into_iter().flat_map(|list| list.split(','))).unwrap();
         labels::command(words).unwrap_or_else(|| {
             self.plain_command(words, document)
                 .with_labels(labels::sent(words))
+                .with_other_names(other_names)
                 .with_options(options.into_shared())
                 .sent_by(sender.as_ref())
         })
@@ -495,6 +490,8 @@ impl Run {
                     route: words.option("route").unwrap_or("chat").parse().unwrap(),
                     model: words.option("model").map(|model| model.parse().unwrap()),
                     region: words.option("region").map(|region| region.parse().unwrap()),
+                    other_names: Default::default(),
+                    labels: Default::default(),
                     amounts: words.amounts(),
                     minimum: words.amounts_with("min_"),
                     hold_ttl_ms: words.option("ttl").map(time::duration),

@@ -64,6 +64,7 @@ pub fn command(words: &Words, ids: &mut Ids, now_ms: u64) -> Option<Command> {
                     model: words.option("model").map(|model| model.parse().unwrap()),
                     region: None,
                 },
+                other_names: Default::default(),
                 amounts: words.amounts(),
                 minimum: words.amounts_with("min_"),
                 ttl_ms: words.option("ttl").map(time::duration),

@@ -95,6 +95,8 @@ fn request(plan: &Plan, random: &mut StdRng, at_ms: u64, users: u64) -> Result<[
         route: "chat".parse()?,
         model: Some(model.parse()?),
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: amounts(TokenClasses { output: 4_096, ..tokens }),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

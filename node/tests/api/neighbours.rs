@@ -43,6 +43,8 @@ fn report(used: u64) -> Report {
         route: "chat".parse().unwrap(),
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: tokens(used),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

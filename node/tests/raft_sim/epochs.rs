@@ -69,6 +69,8 @@ pub fn reserve(id: ReservationId, tokens: u64, hold_ttl_ms: Option<u64>) -> Comm
         route: "chat".parse().unwrap(),
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE.with(Unit::Tokens, tokens),
         minimum: Amounts::NONE,
         hold_ttl_ms,

@@ -10,14 +10,14 @@ use holdfast_ledger::command::{
 use holdfast_ledger::{Command, OtherNames};
 
 use crate::convert::amounts::check_nonzero;
-use crate::convert::labels::decode_sent;
+use crate::convert::labels::{decode_sent, encode_labels};
 use crate::field::{FieldError, InField, name, nonzero, optional_name, required};
 use crate::table::{Decode, convert, encode};
 use crate::usage::optional_details;
 use crate::v1;
 use crate::v1::batch_command::Command as Wire;
 
-// The `decode_` functions below read the labels, the details and the options. The client crate adds them and the sender.
+// The `decode_` functions below read the details and the options. The client crate adds them and the sender.
 convert! {
     Start <=> StartRequest { id, operation }
     Settle <=> SettleRequest { id, operation, actual, estimated; encode { details: None, rate_tokens: None } }
@@ -27,17 +27,6 @@ convert! {
     LowerHold <=> LowerHoldRequest { id, operation, amounts, on_budgets; encode { caller_tenant: None } }
     WorstCase <=> WorstCase { prompt, capped, uncapped, has_waited }
     ReportUnknown <=> ReportUnknownRequest { id, operation }
-    Report <=> ReportRequest {
-        id, request by decode_reported_request, key as idempotency_key;
-        encode {
-            by_gateway: false,
-            operator: None,
-            labels: Vec::new(),
-            credential_labels: Vec::new(),
-            details: None,
-            other_names: Vec::new(),
-        }
-    }
 }
 
 encode! {
@@ -45,16 +34,42 @@ encode! {
         id, attempt, request, key as idempotency_key;
         // The member that receives the call computes the digest.
         ledger_only { request_digest }
-        encode { labels: Vec::new(), credential_labels: Vec::new(), options: None }
+        encode {
+            labels: encode_labels(&request.labels.named),
+            credential_labels: encode_labels(&request.labels.of_credential),
+            options: encode_options(None, &request.other_names),
+        }
+    }
+    Report => ReportRequest {
+        id, request, key as idempotency_key;
+        encode {
+            by_gateway: false,
+            operator: None,
+            labels: encode_labels(&request.labels.named),
+            credential_labels: encode_labels(&request.labels.of_credential),
+            details: None,
+            other_names: encode_other_names(&request.other_names),
+        }
     }
 }
 
-fn decode_reported_request(field: &str, wire: &Option<v1::Request>) -> Result<Request, FieldError> {
-    let request = Request::from_wire(field, wire)?;
-    if !request.minimum.is_empty() || request.hold_ttl_ms.is_some() {
-        return Err(FieldError::new(field, "has a minimum or a hold TTL, but a report holds nothing"));
+impl TryFrom<&v1::ReportRequest> for Report {
+    type Error = FieldError;
+
+    fn try_from(wire: &v1::ReportRequest) -> Result<Self, FieldError> {
+        let id = name("id", &wire.id)?;
+        let mut request = Request::from_wire("request", &wire.request)?;
+        if !request.minimum.is_empty() || request.hold_ttl_ms.is_some() {
+            return Err(FieldError::new(
+                "request",
+                "has a minimum or a hold TTL, but a report holds nothing",
+            ));
+        }
+        let key = optional_name("idempotency_key", wire.idempotency_key.as_deref())?;
+        request.other_names = decode_other_names("other_names", &wire.other_names)?;
+        request.labels = decode_sent(&wire.labels, &wire.credential_labels)?;
+        Ok(Report { id, request, key })
     }
-    Ok(request)
 }
 
 /// Refuses an attempt without a number.
@@ -81,9 +96,11 @@ impl TryFrom<&v1::ReserveRequest> for Reserve {
     fn try_from(wire: &v1::ReserveRequest) -> Result<Self, FieldError> {
         let id = name("id", &wire.id)?;
         check_attempt(wire.attempt)?;
-        let request: Request = Decode::from_wire("request", &wire.request)?;
+        let mut request = Request::from_wire("request", &wire.request)?;
         let request_digest = check_request(&request)?;
         let key = optional_name("idempotency_key", wire.idempotency_key.as_deref())?;
+        request.other_names = decode_names_in_options(wire.options.as_ref())?;
+        request.labels = decode_sent(&wire.labels, &wire.credential_labels)?;
         Ok(Reserve { id, attempt: wire.attempt, request, request_digest, key })
     }
 }
@@ -124,33 +141,38 @@ impl TryFrom<&Wire> for Command {
     }
 }
 
-impl From<&ReserveOptions> for v1::ReserveOptions {
-    fn from(options: &ReserveOptions) -> Self {
-        let ReserveOptions {
-            wait,
-            upstream,
-            full_rate,
-            other_names,
-            key_only,
-            rate_tokens,
-            next_attempt,
-            worst_case,
-            needs_money,
-        } = options;
-        let Wait { left_ms, place } = wait.unwrap_or_default();
-        v1::ReserveOptions {
-            wait_ms: left_ms,
-            place: place.map(|id| id.to_string()),
-            upstream: upstream.as_ref().map(ToString::to_string),
-            full_rate: *full_rate,
-            other_names: encode_other_names(other_names),
-            key_only: *key_only,
-            rate_tokens: *rate_tokens,
-            next_attempt: next_attempt.as_deref().map(encode_attempt),
-            worst_case: worst_case.as_deref().map(Into::into),
-            needs_money: *needs_money,
-        }
+/// The field `options` of a message. It also has the other names of the model.
+#[inline]
+pub fn encode_options(
+    options: Option<&ReserveOptions>,
+    other_names: &OtherNames,
+) -> Option<v1::ReserveOptions> {
+    if options.is_none() && other_names.is_empty() {
+        return None;
     }
+    let ReserveOptions {
+        wait,
+        upstream,
+        full_rate,
+        key_only,
+        rate_tokens,
+        next_attempt,
+        worst_case,
+        needs_money,
+    } = options.unwrap_or(ReserveOptions::none());
+    let Wait { left_ms, place } = wait.unwrap_or_default();
+    Some(v1::ReserveOptions {
+        wait_ms: left_ms,
+        place: place.map(|id| id.to_string()),
+        upstream: upstream.as_ref().map(ToString::to_string),
+        full_rate: *full_rate,
+        other_names: encode_other_names(other_names),
+        key_only: *key_only,
+        rate_tokens: *rate_tokens,
+        next_attempt: next_attempt.as_deref().map(encode_attempt),
+        worst_case: worst_case.as_deref().map(Into::into),
+        needs_money: *needs_money,
+    })
 }
 
 /// Encodes the attempt that follows a reserve.
@@ -184,7 +206,6 @@ pub(crate) fn decode_options(
         wait: (wait != Wait::default()).then_some(wait),
         upstream: optional_name("options.upstream", wire.upstream.as_deref())?,
         full_rate: wire.full_rate,
-        other_names: decode_other_names("options.other_names", &wire.other_names)?,
         key_only: wire.key_only,
         rate_tokens: wire.rate_tokens,
         next_attempt: wire.next_attempt.as_ref().map(decode_attempt).transpose()?,
@@ -194,11 +215,13 @@ pub(crate) fn decode_options(
     Ok(options.into_shared())
 }
 
-/// Decodes a reserve with its labels and its options.
+pub(crate) fn decode_names_in_options(wire: Option<&v1::ReserveOptions>) -> Result<OtherNames, FieldError> {
+    wire.map_or(Ok(OtherNames::NONE), |wire| decode_other_names("options.other_names", &wire.other_names))
+}
+
+/// Decodes a reserve with its options.
 pub fn decode_reserve(wire: &v1::ReserveRequest) -> Result<Command, FieldError> {
-    Ok(Command::Reserve(wire.try_into()?)
-        .with_options(decode_options(wire.options.as_ref())?)
-        .with_labels(decode_sent(&wire.labels, &wire.credential_labels)?))
+    Ok(Command::Reserve(wire.try_into()?).with_options(decode_options(wire.options.as_ref())?))
 }
 
 /// Decodes a settlement with its details and its `rate_tokens`.
@@ -213,12 +236,9 @@ pub fn decode_correct(wire: &v1::CorrectRequest) -> Result<Command, FieldError> 
     Ok(Command::Correct(wire.try_into()?).with_details(optional_details(wire.details.as_ref())?))
 }
 
-/// Decodes a report with its labels, its details and the other names of its model.
+/// Decodes a report with its details.
 pub fn decode_report(wire: &v1::ReportRequest) -> Result<Command, FieldError> {
-    Ok(Command::Report(Box::new(wire.try_into()?))
-        .with_other_names(decode_other_names("other_names", &wire.other_names)?)
-        .with_details(optional_details(wire.details.as_ref())?)
-        .with_labels(decode_sent(&wire.labels, &wire.credential_labels)?))
+    Ok(Command::Report(Box::new(wire.try_into()?)).with_details(optional_details(wire.details.as_ref())?))
 }
 
 /// Decodes one command of a batch.

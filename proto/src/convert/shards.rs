@@ -25,7 +25,11 @@ convert! {
     ShardSubject <=> ShardSubject { tenant, route, model, region }
     ShardRun <=> ShardRun { key as idempotency_key, request_digest }
     RegisterGateway <=> LogRegisterGateway { boot, name as gateway, before }
-    IssueShard <=> LogIssueShard { id, holder, subject, amounts, minimum, ttl_ms, key }
+    IssueShard <=> LogIssueShard {
+        id, holder, subject, amounts, minimum, ttl_ms, key;
+        // They are in the options of the `LogCommand`.
+        decode { other_names: holdfast_ledger::OtherNames::NONE }
+    }
     SetShardKey <=> LogSetShardKey { id, public as public_key, actor }
     GatewayRow <=> StoredGateway { name, boot, boot_epoch, fence, registered_at_ms, forget_at_ms }
     ShardKeyRow <=> StoredShardKey { id, public as public_key, added_at_ms, actor }

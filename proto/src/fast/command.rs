@@ -12,10 +12,13 @@ use holdfast_ledger::command::{
 };
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::limits::LABELS_PER_PLAN_MAX;
-use holdfast_ledger::{Amounts, Command, Details, Labels, ReservationId, SentLabels};
+use holdfast_ledger::{Amounts, Command, Details, Labels, OtherNames, ReservationId, SentLabels};
 use prost::Message;
 
-use crate::convert::commands::{check_attempt, check_request, decode_options, decode_sender, encode_sender};
+use crate::convert::commands::{
+    check_attempt, check_request, decode_names_in_options, decode_options, decode_sender, encode_options,
+    encode_sender,
+};
 use crate::convert::labels::put_labels;
 use crate::field::{FieldError, InField, decode_fixed_bytes, required};
 use crate::raw_fields::{
@@ -38,8 +41,6 @@ pub struct Head {
     pub start: Option<OperationId>,
     /// Who the message says sends the command.
     pub by: Option<Sender>,
-    /// For a reserve: its labels.
-    pub labels: SentLabels,
     /// For a settlement or a correction: its details.
     pub details: Details,
     /// For a reserve: its options. For a settlement: only `rate_tokens`.
@@ -174,19 +175,34 @@ pub fn put_command(out: &mut Vec<u8>, head: &Head, command: CommandRef<'_>) {
         if let Some(tenant) = caller_tenant {
             put_bytes(out, 16, tenant.as_bytes());
         }
-        put_labels(out, 17, &head.labels.named);
-        put_labels(out, 18, &head.labels.of_credential);
+        let request = content.reserve.map(|reserve| &reserve.request);
+        if let Some(Request { labels, .. }) = request {
+            put_labels(out, 17, &labels.named);
+            put_labels(out, 18, &labels.of_credential);
+        }
         if !head.details.is_empty() {
             put_bytes(out, 19, head.details.as_bytes());
         }
-        if let Some(options) = head.options.as_deref() {
-            put_bytes(out, 20, &v1::ReserveOptions::from(options).encode_to_vec());
+        let other_names = request.map_or(OtherNames::none(), |request| &request.other_names);
+        if let Some(options) = encode_options(head.options.as_deref(), other_names) {
+            put_bytes(out, 20, &options.encode_to_vec());
         }
     });
 }
 
 fn put_request(out: &mut Vec<u8>, request: &Request) {
-    let Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms } = request;
+    let Request {
+        tenant,
+        user,
+        route,
+        model,
+        region,
+        amounts,
+        minimum,
+        hold_ttl_ms,
+        other_names: _,
+        labels: _,
+    } = request;
     put_bytes(out, 1, tenant.as_str().as_bytes());
     if let Some(user) = user {
         put_bytes(out, 2, user.as_str().as_bytes());
@@ -268,16 +284,17 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
         }
     }
 
-    // Complete the head: sender, labels, details and options. An invalid value fails only this command.
+    // Read the sender, the labels, the details and the options. An invalid value fails only this command.
     if by_gateway || caller_tenant.is_some() {
         match decode_sender(by_gateway, caller_tenant) {
             Ok(by) => head.by = by,
             Err(error) => return Ok(DecodedCommand { head, command: Err(error) }),
         }
     }
+    let mut labels = SentLabels::NONE;
     if raw.kind == kind::RESERVE && !(named.is_empty() && of_credential.is_empty()) {
         match (read_labels("labels", named), read_labels("credential_labels", of_credential)) {
-            (Ok(named), Ok(of_credential)) => head.labels = SentLabels { named, of_credential },
+            (Ok(named), Ok(of_credential)) => labels = SentLabels { named, of_credential },
             (Err(error), _) | (_, Err(error)) => {
                 return Ok(DecodedCommand { head, command: Err(error.inside("reserve")) });
             }
@@ -292,10 +309,14 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
             }
         }
     }
+    let mut other_names = OtherNames::NONE;
     if let (Some(options), kind::RESERVE) = (raw.options, raw.kind) {
-        match decode_options(Some(&v1::ReserveOptions::decode(options).map_err(|_| MalformedMessage)?)) {
-            Ok(options) => head.options = options,
-            Err(error) => return Ok(DecodedCommand { head, command: Err(error.inside("reserve")) }),
+        let wire = v1::ReserveOptions::decode(options).map_err(|_| MalformedMessage)?;
+        match (decode_options(Some(&wire)), decode_names_in_options(Some(&wire))) {
+            (Ok(options), Ok(names)) => (head.options, other_names) = (options, names),
+            (Err(error), _) | (_, Err(error)) => {
+                return Ok(DecodedCommand { head, command: Err(error.inside("reserve")) });
+            }
         }
     }
     if let (Some(options), kind::SETTLE) = (raw.options, raw.kind) {
@@ -303,7 +324,10 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
         head.options = ReserveOptions::for_settlement(options.rate_tokens);
     }
 
-    let command = decode_by_kind(&raw, &mut head);
+    let mut command = decode_by_kind(&raw, &mut head);
+    if let Ok(Command::Reserve(Reserve { request, .. })) = &mut command {
+        (request.labels, request.other_names) = (labels, other_names);
+    }
     Ok(DecodedCommand { head, command })
 }
 
@@ -427,6 +451,8 @@ fn read_request(bytes: &[u8]) -> Result<Request, FieldError> {
         route: read_name("route", route.unwrap_or_default())?,
         model: model.map(|model| read_name("model", model)).transpose()?,
         region: region.map(|region| read_name("region", region)).transpose()?,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: read_amounts(amounts.unwrap_or_default()).in_field("amounts")?,
         minimum: read_amounts(minimum.unwrap_or_default()).in_field("minimum")?,
         hold_ttl_ms,

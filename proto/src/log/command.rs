@@ -4,7 +4,6 @@
 //! command with its sender, labels, details and options.
 
 use bytes::Bytes;
-use holdfast_ledger::Command;
 use holdfast_ledger::command::{
     Correct, LowerHold, PublishPlan, Release, Renew, Report, ReportUnknown, Reserve, Sender, Settle, Start,
     UnreadablePlan,
@@ -13,8 +12,11 @@ use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::plan::PlanError;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::usage::AddRuns;
+use holdfast_ledger::{Command, SentLabels};
 
-use crate::convert::commands::{decode_options, decode_sender, encode_sender};
+use crate::convert::commands::{
+    decode_names_in_options, decode_options, decode_sender, encode_options, encode_sender,
+};
 use crate::convert::labels::{decode_sent, encode_labels};
 use crate::convert::plans::{PlanParser, parse_plan};
 use crate::field::{FieldError, name, required};
@@ -77,6 +79,7 @@ impl From<&Command> for v1::LogCommand {
     fn from(command: &Command) -> Self {
         let by = if let Command::Sent { by, .. } = command { by.as_ref() } else { None };
         let (by_gateway, caller_tenant) = encode_sender(by);
+        let options = Some(command.options()).filter(|options| options.matter_to_book());
         v1::LogCommand {
             command: Some(encode_variant(command)),
             by_gateway,
@@ -87,8 +90,11 @@ impl From<&Command> for v1::LogCommand {
             details: Bytes::copy_from_slice(command.details()),
             // Store only the options that affect the ledger's state. Those for waiting in the leader's queue are
             // cleared.
-            options: Some(command.options()).filter(|options| options.matter_to_book()).map(|options| {
-                v1::ReserveOptions { wait_ms: 0, place: None, next_attempt: None, ..options.into() }
+            options: encode_options(options, command.other_names()).map(|options| v1::ReserveOptions {
+                wait_ms: 0,
+                place: None,
+                next_attempt: None,
+                ..options
             }),
         }
     }
@@ -112,14 +118,16 @@ pub(super) fn decode_command(
     };
     let by = decode_sender(wire.by_gateway, wire.caller_tenant.as_deref())?;
     let by = by.or(Option::<ActorName>::from_wire("operator", &wire.operator)?.map(Sender::Operator));
+    let command = command.with_other_names(decode_names_in_options(wire.options.as_ref())?);
     let labels = decode_sent(&wire.labels, &wire.credential_labels)?;
     let details = decode_details(&wire.details)?;
     let options = decode_options(wire.options.as_ref())?;
-    Ok(if by.is_none() && options.is_none() && labels.is_empty() && details.is_empty() {
+    let command = if by.is_none() && options.is_none() && details.is_empty() {
         command
     } else {
-        Command::Sent { by, labels, details, options, command: Box::new(command) }
-    })
+        Command::Sent { by, labels: SentLabels::NONE, details, options, command: Box::new(command) }
+    };
+    Ok(command.with_labels(labels))
 }
 
 /// The active rules version decides which documents are valid, and every running node supports it (`RaiseRules`). So a

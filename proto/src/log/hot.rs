@@ -30,10 +30,14 @@ const DIGEST_BYTES: usize = 32;
 /// The tag and the length of a field take one byte each, if its content is shorter than 128 bytes.
 const SHORT_HEAD_BYTES: usize = 2;
 
-/// Appends the length and the bytes of a `LogCommand`. False if it is not one of the four commands.
+/// Appends the length and the bytes of a `LogCommand`. False if it is not one of the four commands, or has labels or other names.
 pub(super) fn encode(command: &Command, out: &mut Vec<u8>) -> bool {
     match command {
-        Command::Reserve(reserve) => put_reserve(out, reserve),
+        Command::Reserve(reserve)
+            if reserve.request.labels.is_empty() && reserve.request.other_names.is_empty() =>
+        {
+            put_reserve(out, reserve)
+        }
         Command::Start(Start { id, operation }) => {
             begin_command(out, 2, SHORT_HEAD_BYTES + ID_BYTES + field_len(operation.as_str().len()));
             put_bytes(out, 1, &id.0.to_be_bytes());
@@ -215,6 +219,8 @@ fn read_request(mut body: Reader<'_>) -> Option<Request> {
         route: body.read_name(3)?,
         model: body.read_optional_name(4)?,
         region: body.read_optional_name(5)?,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: read_amounts(&mut body, 6)?,
         hold_ttl_ms: body.read_varint(7)?,
         minimum: read_amounts(&mut body, 8)?,

@@ -75,8 +75,10 @@ fn decode_run(wire: &v1::UsageRun) -> Result<Run, FieldError> {
         sequence: *sequence,
         id: name("id", id)?,
         shard: decode_optional_name("shard", shard)?,
-        request: Request::try_from(required("request", request.as_ref())?).in_field("request")?,
-        other_names: decode_other_names("other_names", other_names)?,
+        request: Request {
+            other_names: decode_other_names("other_names", other_names)?,
+            ..Request::try_from(required("request", request.as_ref())?).in_field("request")?
+        },
         labels: decode_labels("labels", labels)?,
         started_at_ms: *started_at_ms,
         ended_at_ms: *ended_at_ms,
@@ -85,13 +87,13 @@ fn decode_run(wire: &v1::UsageRun) -> Result<Run, FieldError> {
 }
 
 fn encode_run(run: &Run) -> v1::UsageRun {
-    let Run { sequence, id, shard, request, other_names, labels, started_at_ms, ended_at_ms, details } = run;
+    let Run { sequence, id, shard, request, labels, started_at_ms, ended_at_ms, details } = run;
     v1::UsageRun {
         sequence: *sequence,
         id: id.to_string(),
         shard: encode_optional_name(shard.as_ref()),
         request: Some(request.into()),
-        other_names: encode_other_names(other_names),
+        other_names: encode_other_names(&request.other_names),
         labels: encode_labels(labels),
         started_at_ms: *started_at_ms,
         ended_at_ms: *ended_at_ms,

@@ -178,6 +178,8 @@ impl Random {
             route: self.name(),
             model: self.maybe(Random::name),
             region: self.maybe(Random::name),
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: self.asked(),
             minimum: if self.flip() { Amounts::NONE } else { self.asked() },
             hold_ttl_ms: self.maybe(|random| random.number().max(1)),
@@ -185,7 +187,10 @@ impl Random {
     }
 
     pub fn reserve(&mut self) -> Reserve {
-        let request = self.request();
+        let mut request = self.request();
+        if self.flip() {
+            (request.labels, request.other_names) = (self.sent_labels(), self.other_names());
+        }
         let request_digest = request.digest();
         let attempt = self.0.random_range(1..=u32::MAX);
         Reserve { id: self.id(), attempt, request, request_digest, key: self.maybe(Random::name) }

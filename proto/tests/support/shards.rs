@@ -50,6 +50,7 @@ impl Random {
                 id: self.shard_id(),
                 holder: self.shard_holder(),
                 subject: self.shard_subject(),
+                other_names: Default::default(),
                 amounts: self.amounts(),
                 minimum: self.amounts(),
                 ttl_ms: self.maybe(Random::number),

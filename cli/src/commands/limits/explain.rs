@@ -100,13 +100,23 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         ));
     }
     let names_money = amounts.get(Unit::Micros).is_some();
-    let request = Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None };
+    let request = Request {
+        tenant,
+        user,
+        route,
+        model,
+        region,
+        labels: labels_by_source,
+        other_names: Default::default(),
+        amounts,
+        minimum,
+        hold_ttl_ms: None,
+    };
     let notes = Vec::from_iter(request.model.is_some().then(|| NO_ALIASES.to_owned()));
     let trial = Trial {
         client: &client,
         policy: &*read_policy(&client, &plan, &request).await?,
         knowledge: Knowledge::Plan { upstream: upstream.as_ref().map(UpstreamName::as_str) },
-        labels: labels_by_source,
         prompt_tokens,
         is_thorough: true,
     };
@@ -118,7 +128,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let is_priced = !names_money && request.amounts.get(Unit::Micros).is_some();
     let price_note = if is_priced { describe_pricing(prompt_tokens) } else { String::new() };
 
-    let wire = v1::Request::from(&request.plain);
+    let wire = v1::Request::from(&request);
     let explained = json::Explained::of(&answer);
     let document = document! { ..explained, tenant: wire.tenant, user: wire.user, currency: plan.currency, notes?: notes };
     let money = Money::new(Some(plan));

@@ -51,8 +51,18 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let client = calls::client(settings)?;
     let id = reservation::id_or_new(&client, id).await;
     let amounts = money::resolve_amounts(&client, &amounts).await?;
-    let request =
-        Request { tenant, user, route, model, region, amounts, minimum: Amounts::NONE, hold_ttl_ms: None };
+    let request = Request {
+        tenant,
+        user,
+        route,
+        model,
+        region,
+        other_names: Default::default(),
+        labels: Default::default(),
+        amounts,
+        minimum: Amounts::NONE,
+        hold_ttl_ms: None,
+    };
     let labelled = client.with_labels(labels.sort_by_source(&client).await?).as_operator(&named_actor()?);
     let decided = labelled.report(&Report { id, request, key }).await.map_err(|error| {
         let is_unknown = matches!(error, CallError::Unknown(_));

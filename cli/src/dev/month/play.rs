@@ -205,6 +205,8 @@ fn request(caller: &Caller, model: &str) -> Outcome<Request> {
         route: parse_name(caller.work.route)?,
         model: Some(parse_name(model)?),
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE,
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

@@ -1,8 +1,6 @@
 //! Reports of usage that happened without a reservation, and reversals of usage that did not happen.
 
 use holdfast_proto::convert::answers::Decided;
-use holdfast_proto::convert::commands::encode_other_names;
-use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::command::{Report, Sender};
 use holdfast_proto::ledger::ids::ActorName;
 use holdfast_proto::v1::{self, methods};
@@ -39,6 +37,8 @@ impl Client {
     /// - *Rejected* with CONFLICT if the id or the key has other content, and with ID_TOO_OLD past the plan's id window.
     /// - *Unavailable* with OVERLOADED if the tenant has its share of a ceiling. Nothing is booked: report again later.
     pub async fn report(&self, report: &Report) -> Result<Decided, CallError> {
+        let mut report = report.clone();
+        self.add_labels(&mut report.request);
         let request = v1::ReportRequest {
             by_gateway: self.sender == Some(Sender::Gateway),
             operator: if let Some(Sender::Operator(name)) = &self.sender {
@@ -46,11 +46,8 @@ impl Client {
             } else {
                 None
             },
-            labels: encode_labels(&self.labels.named),
-            credential_labels: encode_labels(&self.labels.of_credential),
             details: v1::UsageDetails::of(&self.details),
-            other_names: encode_other_names(self.other_names()),
-            ..report.into()
+            ..(&report).into()
         };
         let answer = self.unary(Kind::Repeatable, request, methods::LEDGER_REPORT).await?;
         // The call succeeded, but this client cannot read the answer.

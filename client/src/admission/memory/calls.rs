@@ -132,7 +132,7 @@ impl ClockedBook {
     }
 
     fn decide(&mut self, DecodedCommand { head, command }: DecodedCommand) -> Result<Reply, Failure> {
-        let command = command?.with_labels(head.labels).with_details(head.details).with_options(head.options);
+        let command = command?.with_details(head.details).with_options(head.options);
         let detail = Detail::of(head.want, &command);
         let command = command.sent_by(head.by.as_ref());
         let new_id = command.reservation().filter(|id| !self.book.knows(*id));
@@ -143,12 +143,7 @@ impl ClockedBook {
         }
         let rows = match (command.plain(), &answer) {
             _ if !head.want.quota => Vec::new(),
-            (Command::Reserve(reserve), _) => self.book.quota_of_request(
-                &reserve.request,
-                command.other_names(),
-                command.labels(),
-                self.now_ms(),
-            ),
+            (Command::Reserve(reserve), _) => self.book.quota_of_request(&reserve.request, self.now_ms()),
             (_, Answer::Reservation(receipt)) => self.book.quota_of_hold(&receipt.hold, self.now_ms()),
             _ => Vec::new(),
         };

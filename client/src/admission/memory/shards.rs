@@ -60,13 +60,13 @@ impl ClockedBook {
             id: parse_name("id", &shard_request.id)?,
             holder,
             subject: decode_subject(shard_request.subject.as_ref())?,
+            other_names: decode_other_names("other_names", &shard_request.other_names)?,
             amounts: decode_amounts("amounts", shard_request.amounts.as_ref())?,
             minimum: decode_amounts("minimum", shard_request.minimum.as_ref())?,
             ttl_ms: None,
             key: Some(KEY),
         };
-        let other_names = decode_other_names("other_names", &shard_request.other_names)?;
-        let answer = self.try_apply(&Command::IssueShard(Box::new(issue)).with_other_names(other_names))?;
+        let answer = self.try_apply(&Command::IssueShard(Box::new(issue)))?;
         let Answer::Shard(shard) = &answer else { return Err(unexpected_answer_error(&answer)) };
         Certificate::of(shard, "in-memory").ok_or_else(|| unexpected_answer_error(&answer))
     }

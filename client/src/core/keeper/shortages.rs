@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_proto::ledger::Amounts;
 use holdfast_proto::ledger::ids::{ModelName, RegionName, RouteName, TenantId};
 use holdfast_proto::ledger::plan::Match;
 
@@ -73,10 +72,9 @@ impl RecentShortages {
 
     /// Whether a limit that applies to the subject has refused in the last `for_ms`.
     pub(super) fn has(&self, named: &NamedSubject, for_ms: u64, now_ms: u64) -> bool {
-        let NamedSubject { subject, other_names } = named;
+        let subject = &named.subject;
         let applies = |shortage: &Shortage| {
-            now_ms < shortage.at_ms.saturating_add(for_ms)
-                && shortage.matches.matches_named(&subject.request(Amounts::NONE), other_names)
+            now_ms < shortage.at_ms.saturating_add(for_ms) && shortage.matches.matches(&named.to_request())
         };
         !self.0.is_empty()
             && Place::list_for_subject(subject)

@@ -2,6 +2,7 @@
 //! long it lives.
 
 use holdfast_proto::ledger::answer::Tier;
+use holdfast_proto::ledger::command::Request;
 pub use holdfast_proto::ledger::ids::ShardId;
 pub use holdfast_proto::ledger::shard::{Fence, ShardSubject};
 use holdfast_proto::ledger::{Amounts, OtherNames};
@@ -11,6 +12,13 @@ use holdfast_proto::ledger::{Amounts, OtherNames};
 pub(crate) struct NamedSubject {
     pub(crate) subject: ShardSubject,
     pub(crate) other_names: OtherNames,
+}
+
+impl NamedSubject {
+    /// A request of this subject, without amounts.
+    pub(crate) fn to_request(&self) -> Request {
+        Request { other_names: self.other_names.clone(), ..self.subject.request(Amounts::NONE) }
+    }
 }
 
 impl From<ShardSubject> for NamedSubject {

@@ -18,7 +18,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_proto::fast::{FastAnswer, Head, Want, put_command};
 use holdfast_proto::ledger::Details;
-use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
@@ -47,7 +46,6 @@ pub(crate) struct Submission {
     /// For a reserve: also start the reservation, with this operation.
     pub(crate) start: Option<OperationId>,
     pub(crate) by: Option<Sender>,
-    pub(crate) labels: SentLabels,
     pub(crate) details: Details,
     pub(crate) options: Option<Arc<ReserveOptions>>,
     pub(crate) time: AttemptTiming,
@@ -263,7 +261,7 @@ impl Link {
         let count = self.window.next_batch_size(fitting);
         let now = Instant::now();
         let mut message = Vec::with_capacity(count * 96);
-        for Submission { command, want, start, by, labels, details, options, time, reply } in
+        for Submission { command, want, start, by, details, options, time, reply } in
             self.waiting.drain(..count)
         {
             if time.deadline <= now {
@@ -283,7 +281,6 @@ impl Link {
                 want,
                 start,
                 by,
-                labels,
                 details,
                 options,
             };
@@ -303,8 +300,12 @@ impl Link {
         let fitting = self.waiting.iter().take_while(|submission| {
             in_entry += 1 + usize::from(submission.start.is_some());
             // Long labels and details take the room of further commands, so that the message stays small.
-            in_entry +=
-                (submission.labels.bytes() + submission.details.as_bytes().len()) / LABEL_BYTES_PER_COST;
+            let label_bytes = if let Command::Reserve(reserve) = &*submission.command {
+                reserve.request.labels.bytes()
+            } else {
+                0
+            };
+            in_entry += (label_bytes + submission.details.as_bytes().len()) / LABEL_BYTES_PER_COST;
             in_entry <= COMMANDS_PER_ENTRY_MAX
         });
         fitting.count()

@@ -61,6 +61,8 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
         route: name("route", &question.route)?,
         model: optional_name("model", question.model.as_deref())?,
         region: optional_name("region", question.region.as_deref())?,
+        labels,
+        other_names: Default::default(),
         amounts: fields::amounts("amounts", &question.amounts.unwrap_or_default(), &plan)?,
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
@@ -74,7 +76,6 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
         client: &call.client,
         policy: &call.policy_for(&plan),
         knowledge: call.api.share_knowledge(),
-        labels,
         prompt_tokens,
         is_thorough: true,
     };

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Tier, v1};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -26,7 +27,7 @@ pub(super) struct Degrade {
 }
 
 pub(super) fn headers(
-    request: &NamedRequest,
+    request: &Request,
     rows: &[v1::QuotaLine],
     tier: Tier,
     policy: &Arc<Policy>,
@@ -46,7 +47,7 @@ pub(super) fn degrade(
     tier: Tier,
     policy: &Policy,
 ) -> Option<Degrade> {
-    let changes = policy.degrade(&reserve.request, &reserve.labels, requested_model, tier);
+    let changes = policy.degrade(&reserve.request, requested_model, tier);
     (changes != Default::default()).then_some(Degrade {
         model: changes.model,
         max_tokens: changes.max_tokens,

@@ -333,8 +333,8 @@ impl Call {
 
     /// The request of a reservation, in the form that the journal keeps.
     fn as_report(&self, original: owners::OriginalRequest) -> UsageReport {
-        let (request, labels) = Arc::unwrap_or_clone(original);
-        self.api.reports.new_report(request, labels, None, Origin::CallerOverrun, Details::NONE)
+        let request = Arc::unwrap_or_clone(original);
+        self.api.reports.new_report(request, None, Origin::CallerOverrun, Details::NONE)
     }
 
     /// Books the units that a reservation has not held, after the ledger has taken the rest.

@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::NamedRequest;
-use holdfast_client::{Amounts, CallError, Decided, Done, ErrorReason, Receipt, SentLabels};
+use holdfast_client::{Amounts, CallError, Decided, Done, ErrorReason, Receipt};
 use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{OperationId, TenantId, UserId};
 use holdfast_proto::ledger::record::Subject;
 use parking_lot::Mutex;
@@ -53,7 +53,7 @@ pub(super) struct Ownership {
 }
 
 /// The request of a reservation, and its labels.
-pub(super) type OriginalRequest = Arc<(NamedRequest, SentLabels)>;
+pub(super) type OriginalRequest = Arc<Request>;
 
 impl Owners {
     pub(crate) fn new() -> Owners {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use bytes::Bytes;
-use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::admission::engine::reports::{Booking, Origin, UsageReport};
 use holdfast_client::admission::engine::tools::misplaced_keys::redact_request_model;
 use holdfast_client::{CallError, Done, ErrorReason, State, Tier, v1};
@@ -26,21 +25,14 @@ pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
     let details = call.details(body.details, &body.used.0)?;
     let mut request = call.request(body.tenant, body.user, body.route, body.model, body.region, body.used)?;
     redact_request_model(&mut request);
-    let labels = call.labels(body.labels, body.optional_labels).await?;
+    request.labels = call.labels(body.labels, body.optional_labels).await?;
     if let Some(policy) = call.api.admission.wait_for_policy().await {
         // What was used is booked, also with a model that is not allowed.
-        let _ = check_model(&policy, &mut request, &labels);
+        let _ = check_model(&policy, &mut request);
         call.api.admission.check_stated_money(&request, &policy);
     }
     let key = call.key(body.key.map(|key| key.0))?;
-    let NamedRequest { plain: request, other_names } = request;
-    let usage = UsageReport {
-        report: Report { id, request, key },
-        other_names,
-        labels,
-        origin: Origin::Caller,
-        details,
-    };
+    let usage = UsageReport { report: Report { id, request, key }, origin: Origin::Caller, details };
     let api = Arc::clone(&call.api);
     let booked = api.tasks.spawn(async move { book(&call, usage).await });
     booked.await.unwrap_or_else(|error| Err(problem::unknown_outcome(&error.to_string())))
@@ -56,11 +48,9 @@ fn is_conflict(error: &CallError) -> bool {
 /// answer is not queued.
 async fn repeat_renamed(call: &Call, usage: &UsageReport) -> Result<Booking, ErrorAnswer> {
     let client = call.client();
-    let first = NamedRequest { plain: usage.report.request.clone(), other_names: usage.other_names.clone() };
     let mut attempt = usage.clone();
-    for renamed in list_renamed(&first) {
-        attempt.report.request = renamed.plain;
-        attempt.other_names = renamed.other_names;
+    for renamed in list_renamed(&usage.report.request) {
+        attempt.report.request = renamed;
         match call.ask(call.api.reports.book(&client, &attempt)).await {
             Err(error) if is_conflict(&error) => {}
             booked => return booked.map_err(from_call_error),

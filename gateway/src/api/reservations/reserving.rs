@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use holdfast_client::admission::engine::link::outage::Outage;
-use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::admission::engine::{
     AdmitOptions, Backing, CallerReserve, Grant, OutageFallback, Owner, Refusal,
 };
@@ -43,16 +42,16 @@ pub(super) async fn reserve(PathId(id): PathId, call: Call) -> Result<Response, 
     let begin = body.start;
     let operation = begin.as_ref().map(|begin| begin.operation(id)).transpose()?;
     let usage_deadline_ms = begin.as_ref().and_then(|begin| begin.usage_deadline_ms);
-    let labels = call.labels(body.labels, body.optional_labels).await?;
+    request.labels = call.labels(body.labels, body.optional_labels).await?;
     // Keep the caller's name of the model, because `check_model` may replace it in the request.
     let requested_model = request.model.clone();
     if request.model.is_some() {
-        check_model(&*call.policy().await?, &mut request, &labels).map_err(from_model_error)?;
+        check_model(&*call.policy().await?, &mut request).map_err(from_model_error)?;
     }
     if let Some(begin) = begin.as_ref().filter(|begin| begin.usage_deadline_ms.is_some()) {
         begin.check(call.policy().await?.route_for(&request))?;
     }
-    let reserve_request = ReserveRequest { id, request, labels, key, operation, usage_deadline_ms };
+    let reserve_request = ReserveRequest { id, request, key, operation, usage_deadline_ms };
 
     // If a shard has already admitted this request, answer from there.
     if let Some(answer) = call.repeat_on_shard(&reserve_request).await {
@@ -80,13 +79,12 @@ pub(super) async fn reserve(PathId(id): PathId, call: Call) -> Result<Response, 
         },
         ..AdmitOptions::default()
     };
-    let admitted =
-        match call.api.admission.admit(&reserve_request.request, &reserve_request.labels, options).await {
-            Err(conflict @ Refusal::Repeated(_)) => {
-                Box::pin(call.repeat_renamed(&reserve_request, &caller)).await.unwrap_or(Err(conflict))
-            }
-            admitted => admitted,
-        };
+    let admitted = match call.api.admission.admit(&reserve_request.request, options).await {
+        Err(conflict @ Refusal::Repeated(_)) => {
+            Box::pin(call.repeat_renamed(&reserve_request, &caller)).await.unwrap_or(Err(conflict))
+        }
+        admitted => admitted,
+    };
     let mut decided = match admitted.map(|grant| grant.backing) {
         Ok(Backing::CallerOwned(decided)) => *decided,
         Ok(Backing::Shard(run, outage)) => {
@@ -108,10 +106,7 @@ pub(super) async fn reserve(PathId(id): PathId, call: Call) -> Result<Response, 
     };
 
     // The ledger has reserved. Remember the owner, and extend the usage deadline if the caller wants that.
-    call.cache_owner(
-        &decided,
-        Some(Arc::new((reserve_request.request.clone(), reserve_request.labels.clone()))),
-    );
+    call.cache_owner(&decided, Some(Arc::new(reserve_request.request.clone())));
     if let Some(begin) = &begin {
         decided = begin.extend(&caller.client, decided).await.map_err(from_call_error)?;
     }
@@ -138,7 +133,7 @@ fn parse_wait(wait_ms: Option<u64>, place: Option<String>) -> Result<Option<Wait
 }
 
 impl Call {
-    /// The request that these fields describe.
+    /// The request that these fields describe. It has no labels yet.
     pub(super) fn request(
         &self,
         tenant: Option<Name<TenantId>>,
@@ -147,14 +142,25 @@ impl Call {
         model: Option<Name<ModelName>>,
         region: Option<Name<RegionName>>,
         Amounts(amounts): Amounts,
-    ) -> Result<NamedRequest, ErrorAnswer> {
+    ) -> Result<Request, ErrorAnswer> {
         self.check_not_frozen()?;
         let user = self.api.config.access.spelling().optional(user.map(|name| name.0));
         let (tenant, user) = self.resolve_payer(tenant.map(|name| name.0), user)?;
         let model = model.map(|name| name.0);
         let region = region.map(|name| name.0);
         let minimum = Amounts::default().0;
-        Ok(Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None }.into())
+        Ok(Request {
+            tenant,
+            user,
+            route,
+            model,
+            other_names: Default::default(),
+            region,
+            labels: SentLabels::NONE,
+            amounts,
+            minimum,
+            hold_ttl_ms: None,
+        })
     }
 
     /// Combines the labels in the request body with the labels of the caller's API key.
@@ -188,7 +194,7 @@ impl Call {
                 without_ledger: OutageFallback::Never,
                 ..AdmitOptions::default()
             };
-            match self.api.admission.admit(&renamed, &reserve.labels, options).await {
+            match self.api.admission.admit(&renamed, options).await {
                 Err(Refusal::Repeated(_)) => {}
                 admitted => return Some(admitted),
             }
@@ -197,7 +203,7 @@ impl Call {
     }
 
     /// The answer to a request that a limit or a freeze has refused.
-    fn refused_by_limit(&self, failure: Failure, request: &NamedRequest) -> ErrorAnswer {
+    fn refused_by_limit(&self, failure: Failure, request: &Request) -> ErrorAnswer {
         let api = &self.api;
         let policy = api.admission.policy();
         let retry_after_max_ms = api.config.retry_after_max_ms;

@@ -5,11 +5,12 @@
 //! A cancel passes any limit and any freeze, unless it is repeated often. It is counted only where the limits have room.
 
 use axum::http::request::Parts;
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::reports::Origin;
 use holdfast_client::admission::engine::{Grant, Refusal};
-use holdfast_client::{Amounts, Failure, SentLabels, Unit, v1};
+use holdfast_client::{Amounts, Failure, Unit, v1};
 use holdfast_proto::ledger::answer::Reason;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Level, Limit};
 
 use crate::llm::Form;
@@ -20,7 +21,7 @@ use crate::proxy::services::Services;
 pub(super) async fn admit_despite_debt(
     services: &Services,
     (head, form): (&Parts, Form),
-    (request, labels): (&NamedRequest, &SentLabels),
+    request: &Request,
     refusal: Refusal,
 ) -> Result<Grant, Refusal> {
     let Some(policy) = services.admission.policy() else { return Err(refusal) };
@@ -30,9 +31,7 @@ pub(super) async fn admit_despite_debt(
     let is_allowed_cancel =
         || is_cancel(services, head) && services.replays.passes_cancel(&request.tenant, head.uri.path());
     let passes = match &refusal {
-        Refusal::Limit(failure) => {
-            count(services, &policy, (request, labels), failure).await || is_allowed_cancel()
-        }
+        Refusal::Limit(failure) => count(services, &policy, request, failure).await || is_allowed_cancel(),
         Refusal::Busy(_) => is_allowed_cancel(),
         _ => false,
     };
@@ -40,12 +39,7 @@ pub(super) async fn admit_despite_debt(
 }
 
 /// Books the request if only a debt has refused it, and its limits on requests have room. Returns whether it is booked.
-async fn count(
-    services: &Services,
-    policy: &Policy,
-    (request, labels): (&NamedRequest, &SentLabels),
-    failure: &Failure,
-) -> bool {
+async fn count(services: &Services, policy: &Policy, request: &Request, failure: &Failure) -> bool {
     let is_debt = (failure.facts.rejection.as_ref()).is_some_and(|rejection| {
         rejection.reason == Reason::Debt && matches!(rejection.unit, Unit::Tokens | Unit::Micros)
     });
@@ -63,7 +57,6 @@ async fn count(
     }
     let one_request = request.clone().with_amounts(Amounts::NONE.with(Unit::Requests, 1));
     let details = services.admission.make_details(v1::UsageDetails::default());
-    let usage =
-        services.reports.new_report(one_request, labels.clone(), None, Origin::MeasuredOverrun, details);
+    let usage = services.reports.new_report(one_request, None, Origin::MeasuredOverrun, details);
     services.reports.book_or_wait(usage).await.is_ok()
 }

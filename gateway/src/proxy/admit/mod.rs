@@ -17,7 +17,6 @@ pub(super) mod worst_case;
 use std::sync::Arc;
 
 use axum::http::Uri;
-use holdfast_client::SentLabels;
 use holdfast_client::admission::engine::AdmissionWaiter;
 use holdfast_proto::ledger::command;
 use tracing::Span;
@@ -108,8 +107,8 @@ fn read_on_this_thread(
     let (models, candidates) = choose_candidates(services, &mut incoming, runs_anywhere)?;
     let is_free = rule.admission_form() == Form::Plain && costs_nothing(services, &incoming.head, rule);
     if is_free {
-        incoming.labels =
-            labels::without_new_values(std::mem::take(&mut incoming.labels), incoming.policy.plan());
+        incoming.request.labels =
+            labels::without_new_values(std::mem::take(&mut incoming.request.labels), incoming.policy.plan());
     }
     let waiter = read_waiter(services, &incoming)?;
     let path_kind = rule.kind();
@@ -149,8 +148,7 @@ fn choose_candidates(
     let is_load_balanced = services.upstreams.have_weights() && runs_anywhere;
     let keys = OrderKeys {
         sealed_at: incoming.affinity().sealed_at,
-        conversation: is_load_balanced
-            .then(|| conversation_of(&incoming.request, &incoming.labels, &incoming.parsed)),
+        conversation: is_load_balanced.then(|| conversation_of(&incoming.request, &incoming.parsed)),
         // Another model needs another reservation, but an `Idempotency-Key` stands for only one.
         may_change_model: runs_anywhere && incoming.parsed.upload.is_none() && incoming.key.is_none(),
         tokens: incoming.parsed.estimate.total().max(1),
@@ -176,10 +174,10 @@ fn runs_anywhere(rule: &PathRule) -> bool {
 
 /// A hash that keeps a conversation at one upstream. It is the same for a tenant's requests with the same label `run`,
 /// or else for a user's requests whose prompts begin alike. Without a prompt it is random.
-fn conversation_of(request: &command::Request, labels: &SentLabels, parsed: &ParsedRequest) -> u64 {
+fn conversation_of(request: &command::Request, parsed: &ParsedRequest) -> u64 {
     let mut digest = Xxh3Default::new();
     digest.update(request.tenant.as_str().as_bytes());
-    if let Some(run) = labels.named.get("run") {
+    if let Some(run) = request.labels.named.get("run") {
         digest.update(run.as_bytes());
         return digest.digest();
     }

@@ -31,7 +31,7 @@ impl Models {
     pub(super) fn new(incoming: &IncomingRequest) -> Models {
         Models {
             further: incoming.parsed.other_models.clone(),
-            allowed: incoming.policy.allowed_models(&incoming.request, &incoming.labels),
+            allowed: incoming.policy.allowed_models(&incoming.request),
         }
     }
 
@@ -158,7 +158,7 @@ pub(super) fn is_frozen(
     upstream: &Upstream,
     name: &str,
 ) -> bool {
-    services.admission.is_model_frozen(&incoming.request, &incoming.labels, upstream.config.model_for(name))
+    services.admission.is_model_frozen(&incoming.request, upstream.config.model_for(name))
 }
 
 fn describe_models<'a>(

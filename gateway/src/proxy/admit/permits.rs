@@ -2,7 +2,8 @@
 //! quotas decides.
 
 use holdfast_client::admission::engine::Grant;
-use holdfast_client::admission::engine::policy::{ApplicableLimit, NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::{ApplicableLimit, Policy};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Limit, Rule};
 
 use super::quota::limits_on;
@@ -14,7 +15,7 @@ use crate::upstream::candidates::Candidate;
 pub(super) fn try_take_permit(
     services: &Services,
     policy: &Policy,
-    request: &NamedRequest,
+    request: &Request,
     forecast: &TokenForecast,
     candidate: &Candidate,
 ) -> Option<LikelyPermit> {
@@ -36,7 +37,7 @@ pub(super) fn try_take_permit(
 }
 
 /// Remembers the rates whose size in the ledger's answer is not the plan's, for example after `holdfast limit set`.
-pub(super) fn note_overrides(services: &Services, request: &NamedRequest, grant: &Grant) {
+pub(super) fn note_overrides(services: &Services, request: &Request, grant: &Grant) {
     let policy = &grant.policy;
     let mut overrides = Vec::new();
     for ApplicableLimit { limit, line } in policy.list_applicable_limits(request, grant.quota()) {
@@ -55,6 +56,6 @@ pub(super) fn note_overrides(services: &Services, request: &NamedRequest, grant:
     services.likely_permits.note_overrides(&request.tenant, overrides);
 }
 
-fn find_planned_rule(policy: &Policy, request: &NamedRequest, limit: &Limit) -> Rule {
+fn find_planned_rule(policy: &Policy, request: &Request, limit: &Limit) -> Rule {
     policy.plan().effective_rule(limit, policy.record(&request.tenant), request.user.as_ref())
 }

@@ -6,14 +6,15 @@
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::operations::RunningOperation;
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::{
     AdmissionWaiter, AdmitOptions, Execution, OutageFallback, Refusal, StartError,
 };
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
-use holdfast_client::{Amounts, SentLabels, Unit};
+use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::capacity::{ReserveOptions, UpstreamAttempt, Wait};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::RouteName;
 use holdfast_proto::ledger::limits::ATTEMPT_DEADLINE_MS;
 use holdfast_proto::ledger::plan::TokenWeights;
@@ -36,7 +37,7 @@ pub(crate) struct QuotaRequest {
     services: Arc<Services>,
     policy: Arc<Policy>,
     /// The tenant's own request. Its tenant, user and route decide the order in a line.
-    request: NamedRequest,
+    request: Request,
     route: RouteName,
     forecast: TokenForecast,
     /// Its attempt ends before its usage is known, so nothing would correct a likely amount.
@@ -77,7 +78,7 @@ impl QuotaRequest {
     pub(crate) fn new(
         services: &Arc<Services>,
         policy: &Arc<Policy>,
-        request: &NamedRequest,
+        request: &Request,
         parsed: &ParsedRequest,
     ) -> Option<Box<QuotaRequest>> {
         let has_quotas = policy.plan().has_upstream_limits();
@@ -165,10 +166,7 @@ impl QuotaRequest {
         wait: Option<Wait>,
         waiter: Option<&AdmissionWaiter>,
     ) -> Result<Option<Box<QuotaHold>>, Refusal> {
-        let request = NamedRequest {
-            plain: attempt.to_request(&self.request),
-            other_names: attempt.other_names.clone(),
-        };
+        let request = attempt.to_request(&self.request);
 
         // Reserve the tokens, and start the reservation.
         let reserve = Arc::new(ReserveOptions { wait, ..attempt.to_options() });
@@ -181,11 +179,11 @@ impl QuotaRequest {
             ..AdmitOptions::default()
         };
         let admission = &self.services.admission;
-        let grant = admission.admit(&request, SentLabels::none(), options).await?;
+        let grant = admission.admit(&request, options).await?;
         let held_tokens = grant.reserved().and_then(|held| held.get(Unit::Tokens)).unwrap_or(attempt.tokens);
         // The ledger gives slots back soon after the last renewal, so that a lost gateway does not block the provider.
         let has_short_deadline = limits_on(&grant.policy, candidate).iter().any(|limit| limit.counts_slots);
-        let running = match admission.begin(grant, &self.request, SentLabels::none(), "").await {
+        let running = match admission.begin(grant, &self.request, "").await {
             Ok((Execution::ByLedger(running), _)) => running,
             Err(StartError::Refused(refusal)) if waiter.is_some_and(AdmissionWaiter::has_waited) => {
                 return Err(refusal);

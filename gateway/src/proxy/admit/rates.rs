@@ -2,7 +2,8 @@
 //! those of upstreams. Budgets, other buckets and emergency shards hold the estimate.
 
 use holdfast_client::admission::engine::Grant;
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Level, Rule, TokenWeights};
 
 use super::likely::TokenHold;
@@ -29,7 +30,7 @@ impl RateRequest {
     /// `None` if the request sends no such number. Its rates then hold the estimate.
     pub(super) fn new(
         policy: &Policy,
-        request: &NamedRequest,
+        request: &Request,
         parsed: &ParsedRequest,
         settings: &Requests,
     ) -> Option<Box<RateRequest>> {
@@ -52,7 +53,7 @@ impl RateRequest {
     /// What the rates hold after an admission. `None` if the request runs without the ledger.
     pub(super) fn find_hold(
         &self,
-        request: &NamedRequest,
+        request: &Request,
         grant: &Grant,
         amount: RateAmount,
     ) -> Option<Box<TokenHold>> {

@@ -43,14 +43,14 @@ impl RoutedRequest {
         });
         if Arc::ptr_eq(store, &self.store)
             && Arc::ptr_eq(&policy, &incoming.policy)
-            && labels == incoming.labels
+            && labels == incoming.request.labels
             && !has_frozen_model
         {
             return Ok(false);
         }
 
         incoming.policy = policy;
-        incoming.labels = labels;
+        incoming.request.labels = labels;
         self.restore_address();
         let (models, candidates) = choose_candidates(services, &mut self.incoming, self.runs_anywhere)?;
         let earlier = std::mem::replace(&mut self.candidates, candidates);

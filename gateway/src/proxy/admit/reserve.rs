@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::{
     AdmissionWaiter, AdmitOptions, Grant, OutageFallback, Owner, Refusal,
 };
 use holdfast_client::{ReservationId, Turn, Unit};
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::capacity::{ReserveOptions, WorstCase};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::LimitId;
 use holdfast_proto::ledger::plan::{Limit, Price, Route};
 
@@ -38,7 +39,7 @@ use crate::upstream::candidates::{Candidate, Group};
 /// The request as one group of candidates gets it. It has its own copy of the body, which its admission may shorten.
 pub(crate) struct GroupRequest {
     pub(crate) group: Group,
-    pub(crate) request: NamedRequest,
+    pub(crate) request: Request,
     pub(crate) parsed: ParsedRequest,
     /// `None` if no limit counts money.
     pub(crate) price: Option<Arc<Price>>,
@@ -112,14 +113,14 @@ impl RoutedRequest {
         let largest_size = self.find_largest_size(&first.group, &parsed);
         let store = &self.store;
         let services = &store.services;
-        let IncomingRequest { head, api, request, labels, policy, ids, .. } = &mut self.incoming;
-        let mut request = NamedRequest::new(request.clone(), first.group.ledger_names.clone());
+        let IncomingRequest { head, api, request, policy, ids, .. } = &mut self.incoming;
+        let mut request = first.group.ledger_names.clone().give_to(request.clone());
         shorten::set_min_completion(&mut parsed, head, self.path_min_tokens, policy, &request);
         check_estimator(policy, &request)?;
         let mut price =
             find_prices(policy, &request, &mut parsed, &services.config.requests).inspect_err(|error| {
                 services.refusal_log.log_refusal(&request.tenant, first.name(), error);
-                services.traffic.count_unpriced(&request, labels);
+                services.traffic.count_unpriced(&request);
             })?;
         request.amounts = parsed.amounts(price.as_deref());
         request.minimum = parsed.minimum(price.as_deref());
@@ -131,7 +132,6 @@ impl RoutedRequest {
         let context = batches::AdmissionContext {
             store,
             policy,
-            labels,
             request: &mut request,
             price: &mut price,
             upstreams: &mut upstreams,
@@ -177,8 +177,7 @@ impl RoutedRequest {
     async fn learn_stored_size(&mut self, candidate: &Candidate) {
         let IncomingRequest { head, request, parsed, policy, .. } = &mut self.incoming;
         let LinkedPrompt::Answer(id) = &parsed.linked else { return };
-        if !policy.holds_worst_case(&NamedRequest::new(request.clone(), candidate.group.ledger_names.clone()))
-        {
+        if !policy.holds_worst_case(&candidate.group.ledger_names.clone().give_to(request.clone())) {
             return;
         }
         let sizes = &self.store.services.stored_sizes;
@@ -211,9 +210,9 @@ impl RoutedRequest {
     ///
     /// A request that will probably be refused asks the ledger first. So does one that stands in a line, or it would lose its place.
     pub(crate) fn takes_slot_first(&self, group_request: &GroupRequest, first: &Candidate) -> bool {
-        let IncomingRequest { kind, labels, .. } = &self.incoming;
+        let IncomingRequest { kind, .. } = &self.incoming;
         !self.waiter.as_ref().is_some_and(AdmissionWaiter::has_waited)
-            && self.store.services.admission.expects_to_admit(&group_request.request, labels)
+            && self.store.services.admission.expects_to_admit(&group_request.request)
             && first.upstream.is_ready_for(kind, first.model(), group_request.parsed.estimate.total().max(1))
     }
 
@@ -257,7 +256,7 @@ impl RoutedRequest {
         let next_attempt = quota.and_then(|quota| quota.describe_attempt(candidate, permit.is_some()));
         let has_next_attempt = next_attempt.is_some();
 
-        let IncomingRequest { head, labels, key, policy, .. } = &self.incoming;
+        let IncomingRequest { head, key, policy, .. } = &self.incoming;
         let key = key.map(Key::for_admission);
         let reserve = ReserveOptions {
             // A request with a place names it in every reserve, so that its admission frees its positions in other lines.
@@ -291,7 +290,7 @@ impl RoutedRequest {
             ..AdmitOptions::default()
         };
 
-        let refusal = match services.admission.admit(request, labels, options).await {
+        let refusal = match services.admission.admit(request, options).await {
             Ok(grant) => {
                 let requested = rates.as_ref().zip(rate_amount);
                 let rate_hold =
@@ -317,7 +316,7 @@ impl RoutedRequest {
             let error = explain_quota_refusal(&refusal).with_uncounted_refusal(refusal, request);
             return Err(RefusalOrWait::Busy(error));
         }
-        Box::pin(admit_despite_debt(services, (head, parsed.form), (request, labels), refusal))
+        Box::pin(admit_despite_debt(services, (head, parsed.form), request, refusal))
             .await
             .map(|grant| (grant, None))
             .map_err(|refusal| {
@@ -341,7 +340,7 @@ impl RoutedRequest {
 }
 
 /// A plan may require an estimator. Gateways with another one refuse the request.
-fn check_estimator(policy: &Policy, request: &NamedRequest) -> Result<(), ErrorAnswer> {
+fn check_estimator(policy: &Policy, request: &Request) -> Result<(), ErrorAnswer> {
     let wanted = policy.route_for(request).and_then(|route| route.estimator_digest.as_ref());
     match wanted.filter(|wanted| !satisfies_estimator(wanted)) {
         None => Ok(()),

@@ -4,9 +4,10 @@
 
 use axum::http::request::Parts;
 use holdfast_client::admission::engine::Refusal;
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::answer::{Reason, Rejection};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Limit;
 use holdfast_proto::money::short_decimal;
 
@@ -30,7 +31,7 @@ pub(super) fn set_min_completion(
     head: &Parts,
     path_min_tokens: u64,
     policy: &Policy,
-    request: &NamedRequest,
+    request: &Request,
 ) {
     let of_route = policy.route_for(request).and_then(|route| route.min_tokens);
     let of_path = Some(path_min_tokens).filter(|least| *least > 0);
@@ -133,7 +134,7 @@ fn rate_help(rejection: &Rejection, policy: &Policy, amount: RateAmount) -> Opti
 }
 
 /// What a refused request may cost and what is left, as text for the caller. `None` if the plan has no currency.
-fn money_help(request: &NamedRequest, remaining: Amounts, policy: &Policy) -> Option<String> {
+fn money_help(request: &Request, remaining: Amounts, policy: &Policy) -> Option<String> {
     let currency = policy.plan().currency.as_deref()?;
     let most = short_decimal(request.amounts.get(Unit::Micros)?);
     let mut help = format!("the request may cost {most} {currency}");

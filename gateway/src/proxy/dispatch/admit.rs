@@ -238,10 +238,6 @@ impl Admitter {
 /// instead.
 fn count_refusal(routed: &RoutedRequest, history: &mut History, payer: &Payer) {
     if let Some(uncounted) = history.errors.take_uncounted_refusal().filter(|_| !payer.exists()) {
-        routed.services().admission.count_refusal(
-            &uncounted.refusal,
-            &uncounted.request,
-            &routed.incoming.labels,
-        );
+        routed.services().admission.count_refusal(&uncounted.refusal, &uncounted.request);
     }
 }

@@ -9,7 +9,7 @@ use axum::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use holdfast_client::Amounts;
-use holdfast_client::admission::engine::policy::{Cost, NamedRequest};
+use holdfast_client::admission::engine::policy::Cost;
 use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::command::Request;
 use serde_json::Value;
@@ -98,9 +98,10 @@ fn lists_models(routed: &RoutedRequest) -> bool {
 fn lacks_price(routed: &RoutedRequest, model: &str) -> bool {
     let route = if model.contains("embed") { "embeddings" } else { "chat.generate" };
     let Ok(route) = route.parse() else { return false };
-    let request = Request { route, model: model.parse().ok(), ..routed.incoming.request.clone() };
     let policy = &routed.incoming.policy;
-    let request = NamedRequest { plain: request, other_names: policy.list_other_names(model, &[model]) };
+    let other_names = policy.list_other_names(model, &[model]);
+    let request =
+        Request { route, model: model.parse().ok(), other_names, ..routed.incoming.request.clone() };
     policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
 }
 

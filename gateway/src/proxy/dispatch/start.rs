@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use holdfast_client::admission::engine::journal::JournalError;
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::{Backing, Execution, Grant, KeyClaim, StartError};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{CallError, Turn};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
 use holdfast_proto::ledger::record::Lane;
 
@@ -214,7 +215,7 @@ fn make_body(
 
 fn open_tally(
     routed: &RoutedRequest,
-    request: &NamedRequest,
+    request: &Request,
     parsed: &ParsedRequest,
     price: Option<Arc<Price>>,
     policy: &Policy,
@@ -228,9 +229,7 @@ fn open_tally(
     if request.model != incoming.request.model {
         tally.trail.asked_model = incoming.model().to_owned();
     }
-    tally.report = parsed
-        .is_background
-        .then(|| routed.services().reports.encode_hold_report(request, incoming.labels.clone()));
+    tally.report = parsed.is_background.then(|| routed.services().reports.encode_hold_report(request));
     tally
 }
 
@@ -238,11 +237,11 @@ fn open_tally(
 async fn begin(
     services: &Services,
     incoming: &IncomingRequest,
-    request: &NamedRequest,
+    request: &Request,
     grant: Grant,
 ) -> Result<(Execution, KeyClaim), ErrorAnswer> {
     let trace_id = trace_id(&incoming.head.headers).unwrap_or_default();
-    services.admission.begin(grant, request, &incoming.labels, trace_id).await.map_err(|why| match why {
+    services.admission.begin(grant, request, trace_id).await.map_err(|why| match why {
         StartError::Refused(refusal) => {
             ErrorAnswer::from_refusal(refusal, request, services.admission.policy())
         }

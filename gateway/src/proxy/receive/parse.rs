@@ -57,7 +57,6 @@ pub(crate) struct IncomingRequest {
     pub(crate) parsed: ParsedRequest,
     /// The request for the ledger, with the model that the caller has named. Its amounts are not set yet.
     pub(crate) request: command::Request,
-    pub(crate) labels: SentLabels,
     /// The holder of the credential, which may be a front proxy.
     pub(super) identity: Identity,
     pub(crate) policy: Arc<Policy>,
@@ -154,6 +153,8 @@ impl RawRequest {
             route,
             model: parsed.model.clone(),
             region: services.region.clone(),
+            labels,
+            other_names: Default::default(),
             amounts: Amounts::NONE,
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
@@ -168,7 +169,6 @@ impl RawRequest {
             },
             parsed,
             request,
-            labels,
             identity,
             policy,
             key,

@@ -126,6 +126,8 @@ mod tests {
                 route: "chat".parse().unwrap(),
                 model: None,
                 region: None,
+                other_names: Default::default(),
+                labels: Default::default(),
                 amounts: Amounts::NONE,
                 minimum: Amounts::NONE,
                 hold_ttl_ms: None,

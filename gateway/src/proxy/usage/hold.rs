@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::{Cost, NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::{Cost, Policy};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Price, TOKEN_PARTS};
 
 use crate::answer::{ErrorAnswer, format_for_message};
@@ -19,7 +20,7 @@ use crate::proxy::request::prices::{no_model, no_price};
 /// A limit counts money, and one of its models has no price. With `refuse_unpriced`, also if an option or a tool has none.
 pub(crate) fn find_prices(
     policy: &Arc<Policy>,
-    request: &NamedRequest,
+    request: &Request,
     parsed: &mut ParsedRequest,
     settings: &Requests,
 ) -> Result<Option<Arc<Price>>, ErrorAnswer> {

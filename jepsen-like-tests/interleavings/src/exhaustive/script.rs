@@ -171,6 +171,8 @@ fn request(tenant: usize, user: Option<usize>, amount: u64) -> Request {
         route: named("chat"),
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: tokens(amount),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

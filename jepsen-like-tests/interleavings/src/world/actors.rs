@@ -5,6 +5,7 @@ use holdfast_client::Command;
 use holdfast_client::core::{
     Call, CommandCall, Kind, Life, LifeStep, Next, Reply, Stage, Step, Ticket, Verdict,
 };
+use holdfast_ledger::OtherNames;
 use holdfast_ledger::ReservationId;
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::capacity::ReserveOptions;
@@ -67,13 +68,15 @@ pub struct Envelope {
     pub by: Option<Sender>,
     /// The labels of its reserves and reports.
     pub labels: SentLabels,
+    /// The other names of the models of its reserves.
+    pub other_names: OtherNames,
     /// The options of its reserves. If they have `rate_tokens`, its settlements have some too.
     pub options: ReserveOptions,
 }
 
 impl Envelope {
     pub fn new(by: Sender, labels: SentLabels) -> Self {
-        Envelope { by: Some(by), labels, options: ReserveOptions::default() }
+        Envelope { by: Some(by), labels, ..Envelope::default() }
     }
 
     /// A command as the ledger gets it.
@@ -87,7 +90,13 @@ impl Envelope {
             Settle(_) => ReserveOptions::for_settlement(self.options.rate_tokens.map(|held| held * 3 % 500)),
             _ => None,
         };
-        command.sent_by(self.by.as_ref()).with_labels(labels).with_options(options)
+        let other_names =
+            if matches!(command, Reserve(_)) { self.other_names.clone() } else { OtherNames::NONE };
+        command
+            .with_other_names(other_names)
+            .sent_by(self.by.as_ref())
+            .with_labels(labels)
+            .with_options(options)
     }
 }
 

@@ -310,15 +310,19 @@ fn describe_request(request: &Request) -> String {
 /// A short description of a command.
 pub fn words(command: &Command) -> String {
     match command {
-        Command::Sent { options: Some(options), .. } => {
+        _ if !command.other_names().is_empty() => {
             let names: String =
-                options.other_names.iter().map(|name| format!(", also named {name}")).collect();
+                command.other_names().iter().map(|name| format!(", also named {name}")).collect();
+            words(&command.clone().with_other_names(Default::default())) + &names
+        }
+        Command::Sent { options: Some(options), .. } => {
             let key_only = if options.key_only { ", by its key alone" } else { "" };
             let rates = options.rate_tokens.map_or(String::new(), |tokens| format!(", {tokens} on rates"));
-            format!("{}{names}{key_only}{rates}", words(&command.clone().with_options(None)))
+            format!("{}{key_only}{rates}", words(&command.clone().with_options(None)))
         }
-        Command::Sent { by, labels, command, .. } if !labels.is_empty() => {
-            let plain = words(&command.as_ref().clone().sent_by(by.as_ref()));
+        _ if !command.labels().is_empty() => {
+            let labels = command.labels();
+            let plain = words(&command.clone().with_labels(Default::default()));
             format!("{plain} [{}; of the credential: {}]", labels.named, labels.of_credential)
         }
         Command::Reserve(reserve) => {

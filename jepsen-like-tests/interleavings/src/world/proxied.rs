@@ -157,18 +157,19 @@ impl Proxied {
     }
 }
 
-/// The options of a gateway's reserve: half of the models have another name, half of the keys count alone, and most
+/// What a gateway adds to a reserve: half of the models have another name, half of the keys count alone, and most
 /// requests have `rate_tokens`. They follow from the random bits of the id, so they need no further choices.
-fn choose_options(reserve: &Reserve) -> ReserveOptions {
+fn choose_envelope(reserve: &Reserve, labels: SentLabels) -> Envelope {
     let bits = usize::from(reserve.id.0 as u16);
     let other_name = reserve.request.model.as_ref().and(MODELS.get(bits / 2 % (2 * MODELS.len())));
-    ReserveOptions {
-        other_names: OtherNames::new(other_name)
-            .unwrap_or_else(|error| panic!("a list of the harness {error}")),
+    let other_names =
+        OtherNames::new(other_name).unwrap_or_else(|error| panic!("a list of the harness {error}"));
+    let options = ReserveOptions {
         key_only: reserve.key.is_some() && bits.is_multiple_of(2),
         rate_tokens: (bits % 7 < 5).then_some(bits as u64 % 700),
         ..ReserveOptions::default()
-    }
+    };
+    Envelope { by: Some(Sender::Gateway), labels, other_names, options }
 }
 
 impl World<'_> {
@@ -176,8 +177,7 @@ impl World<'_> {
     pub fn proxy(&mut self, gateway: usize, reserve: Reserve, labels: SentLabels) {
         let deadline_ms = self.now_ms + CALL_MS[self.choices.index(2)];
         let at_once = reserve.key.is_none() && !self.shared.contains(&reserve.id) && self.choices.chance(50);
-        let envelope =
-            Envelope { options: choose_options(&reserve), ..Envelope::new(Sender::Gateway, labels) };
+        let envelope = choose_envelope(&reserve, labels);
         let mut proxied = Proxied::new(reserve, at_once, deadline_ms);
         let due = proxied.resume(self.now_ms);
         self.enter_as(envelope, gateway, Driver::Proxied(Box::new(proxied)), due);

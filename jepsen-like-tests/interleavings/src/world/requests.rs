@@ -46,7 +46,18 @@ impl World<'_> {
             let model = None;
             let region = None;
             let hold_ttl_ms = None;
-            let request = Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms };
+            let request = Request {
+                tenant,
+                user,
+                route,
+                model,
+                region,
+                other_names: Default::default(),
+                labels: Default::default(),
+                amounts,
+                minimum,
+                hold_ttl_ms,
+            };
             let id = self.draw_id();
             let request_digest = request.digest();
             let labels = self.draw_labels();
@@ -116,7 +127,18 @@ impl World<'_> {
         if !minimum.is_empty() {
             minimum.set(Unit::Micros, amounts.get(Unit::Micros).map(|micros| micros / 4));
         }
-        Request { tenant, user, route, model, region: None, amounts, minimum, hold_ttl_ms }
+        Request {
+            tenant,
+            user,
+            route,
+            model,
+            region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
+            amounts,
+            minimum,
+            hold_ttl_ms,
+        }
     }
 
     /// Usually a new id. Sometimes the id of another request, a very old one, or one from the future.

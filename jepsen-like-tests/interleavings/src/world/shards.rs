@@ -233,7 +233,16 @@ impl World<'_> {
         } else {
             Amounts::NONE
         };
-        let issue = IssueShard { id, holder, subject, amounts, minimum, ttl_ms: None, key: Some(KEY) };
+        let issue = IssueShard {
+            id,
+            holder,
+            subject,
+            other_names: Default::default(),
+            amounts,
+            minimum,
+            ttl_ms: None,
+            key: Some(KEY),
+        };
         self.call_shards(which, Command::IssueShard(Box::new(issue)));
     }
 

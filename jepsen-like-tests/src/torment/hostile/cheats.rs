@@ -149,6 +149,8 @@ pub(super) async fn report(
         route: route.parse().ok()?,
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts,
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

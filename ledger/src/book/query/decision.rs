@@ -9,11 +9,10 @@ use crate::book::plans::generations::resolve_amount_source;
 use crate::book::{Book, IdRow, LineageRequest, Path, amounts_at_full_rate, cut_rate_tokens, judge};
 use crate::capacity::ReserveOptions;
 use crate::command::{Command, Request, Reserve, Sender};
-use crate::labels::{ExplainedLimit, Explanation, LineageId, SentLabels};
+use crate::labels::{ExplainedLimit, Explanation, LineageId};
 use crate::plan::OtherNames;
 use crate::plan::{Level, Limit, Plan};
 use crate::record::{Lane, Lineage};
-use crate::rules::need_of_labels;
 
 /// A lineage of a path at an instant.
 pub(super) struct ProjectedLineage {
@@ -36,7 +35,6 @@ impl ProjectedLineage {
 #[derive(Clone, Copy)]
 pub(super) struct SentReserve<'a> {
     pub(super) reserve: &'a Reserve,
-    pub(super) labels: &'a SentLabels,
     pub(super) options: &'a ReserveOptions,
     pub(super) by_gateway: bool,
 }
@@ -45,48 +43,27 @@ impl SentReserve<'_> {
     pub(super) fn from_command(command: &Command) -> Option<SentReserve<'_>> {
         let Command::Reserve(reserve) = command.plain() else { return None };
         let by_gateway = matches!(command, Command::Sent { by: Some(Sender::Gateway), .. });
-        Some(SentReserve { reserve, labels: command.labels(), options: command.options(), by_gateway })
+        Some(SentReserve { reserve, options: command.options(), by_gateway })
     }
 }
 
 impl Book {
     /// The refusal that a reserve would get at max(book time, `at_ms`); `None`: it would be admitted. Changes nothing.
     pub fn preview(&self, reserve: &Reserve, at_ms: u64) -> Option<Refusal> {
-        self.preview_with(reserve, SentLabels::none(), at_ms)
+        let sent = SentReserve { reserve, options: ReserveOptions::none(), by_gateway: false };
+        Some(self.preview_sent_reserve(sent, at_ms)?.0)
     }
 
-    /// As [`Book::preview`], for a reserve with labels.
-    pub fn preview_with(&self, reserve: &Reserve, labels: &SentLabels, at_ms: u64) -> Option<Refusal> {
-        Some(self.preview_news(reserve, labels, at_ms)?.0)
-    }
-
-    /// As [`Book::preview_with`]. The flag is true if the refusal would change the state of a budget's alerts. The
-    /// reserve must then go through the log.
-    pub fn preview_news(
-        &self,
-        reserve: &Reserve,
-        labels: &SentLabels,
-        at_ms: u64,
-    ) -> Option<(Refusal, bool)> {
-        self.preview_sent_reserve(
-            SentReserve { reserve, labels, options: ReserveOptions::none(), by_gateway: false },
-            at_ms,
-        )
-    }
-
-    /// As [`Book::preview_news`], for a reserve with its sender and its options. `None` for other commands.
+    /// As [`Book::preview`], for a reserve with its sender and its options. `None` for other commands. The flag is true if the
+    /// refusal would change the state of a budget's alerts. The reserve must then go through the log.
     pub fn preview_command(&self, command: &Command, at_ms: u64) -> Option<(Refusal, bool)> {
         self.preview_sent_reserve(SentReserve::from_command(command)?, at_ms)
     }
 
     fn preview_sent_reserve(&self, sent: SentReserve<'_>, at_ms: u64) -> Option<(Refusal, bool)> {
-        let SentReserve { reserve, labels, options, .. } = sent;
+        let SentReserve { reserve, options, .. } = sent;
         let in_force = self.header.rules_version;
-        let need = reserve
-            .request
-            .need_beyond(in_force)
-            .or_else(|| options.need().filter(|need| need.rules_version > in_force))
-            .or_else(|| need_of_labels(labels, in_force));
+        let need = reserve.request.need_beyond(options, in_force);
         if let Some(need) = need {
             return Some((Refusal::NeedsRules { need, in_force }, false));
         }
@@ -94,9 +71,9 @@ impl Book {
             .unwrap_or_else(|refusal| Some((refusal, false)))
     }
 
-    /// `Err`: the request is refused before any balance is checked. `Ok`: the result as in `preview_news`.
+    /// `Err`: the request is refused before any balance is checked. `Ok`: the result as in `preview_command`.
     fn try_preview(&self, sent: SentReserve<'_>, now_ms: u64) -> Result<Option<(Refusal, bool)>, Refusal> {
-        let SentReserve { reserve, labels, options, by_gateway } = sent;
+        let SentReserve { reserve, options, by_gateway } = sent;
         check_gateway_options(options, by_gateway)?;
         if let Some(found) = self.find_by_id_or_key(reserve) {
             if self.find_retried_by_key(found, reserve, options).is_some() {
@@ -106,7 +83,8 @@ impl Book {
                 IdRow::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
                 IdRow::Reservation(row_index) => {
                     let row = self.reservations.get(row_index);
-                    if row.request_digest == labels.named.digest_with(reserve.request_digest) {
+                    if row.request_digest == reserve.request.labels.named.digest_with(reserve.request_digest)
+                    {
                         Ok(None)
                     } else {
                         Err(Refusal::Conflict { state: row.state_at(now_ms) })
@@ -130,19 +108,14 @@ impl Book {
         now_ms: u64,
     ) -> Result<Option<(Path, Vec<ProjectedLineage>)>, Refusal> {
         let request = &sent.reserve.request;
-        let other_names = &sent.options.other_names;
         check_gateway_options(sent.options, sent.by_gateway)?;
         self.check_id_is_fresh_at(sent.reserve.id, now_ms)?;
         let plan = &self.plan().ok_or_else(no_plan_refusal)?.plan;
         let path = match &sent.options.upstream {
-            Some(upstream) => Path::from_upstream_attempt(
-                &self.generations,
-                request,
-                other_names,
-                upstream,
-                sent.by_gateway,
-            )?,
-            None => Path::from_request(&self.generations, request, other_names, sent.labels)?,
+            Some(upstream) => {
+                Path::from_upstream_attempt(&self.generations, request, upstream, sent.by_gateway)?
+            }
+            None => Path::from_request(&self.generations, request)?,
         };
         if path.lane == Lane::Shadow {
             return check_form(request, &plan.routes[path.route]).map(|_| None);
@@ -217,39 +190,25 @@ impl Book {
     }
 
     /// The limits that apply to a request at max(book time, `at_ms`), and the decision that it would get. Changes nothing.
+    /// `rate_tokens` is as in [`ReserveOptions::rate_tokens`].
     ///
     /// # Errors
-    /// There is no plan, no route takes the request, or it names a label that a caller cannot set.
+    /// There is no plan, no route takes the request, or it names a label that a caller cannot set. Also if the request needs a
+    /// later rules version, or has other names and no model.
     pub fn explain(
         &self,
         request: &Request,
-        labels: &SentLabels,
-        at_ms: u64,
-    ) -> Result<Explanation, Refusal> {
-        self.explain_named(request, OtherNames::none(), None, labels, at_ms)
-    }
-
-    /// As [`Book::explain`], for a model with other names, and with the [`ReserveOptions::rate_tokens`] of a gateway.
-    ///
-    /// # Errors
-    /// Also if the names or the number need a later rules version, or the request has names and no model.
-    pub fn explain_named(
-        &self,
-        request: &Request,
-        other_names: &OtherNames,
         rate_tokens: Option<u64>,
-        labels: &SentLabels,
         at_ms: u64,
     ) -> Result<Explanation, Refusal> {
         let in_force = self.header.rules_version;
-        let options =
-            ReserveOptions { other_names: other_names.clone(), rate_tokens, ..ReserveOptions::default() };
-        if let Some(need) = options.need().filter(|need| need.rules_version > in_force) {
+        let options = ReserveOptions { rate_tokens, ..ReserveOptions::default() };
+        if let Some(need) = request.need_beyond(&options, in_force) {
             return Err(Refusal::NeedsRules { need, in_force });
         }
         let now_ms = at_ms.max(self.header.clock_ms);
         let plan = &self.plan().ok_or_else(no_plan_refusal)?.plan;
-        let path = Path::from_request(&self.generations, request, other_names, labels)?;
+        let path = Path::from_request(&self.generations, request)?;
         let mut projected = self.project_path(plan, &path, request, &options, now_ms)?;
         let decision = self.check_before_balances(plan, &path, request).and_then(|()| {
             let tier = self.judge_projected(&path, &projected, now_ms)?;
@@ -266,7 +225,7 @@ impl Book {
             labels: path.labels.clone(),
             limits: projected
                 .iter()
-                .filter_map(|balance| self.explain_limit(plan, balance, other_names, now_ms))
+                .filter_map(|balance| self.explain_limit(plan, balance, &request.other_names, now_ms))
                 .collect(),
             skipped: skipped.collect(),
             decision,
@@ -328,7 +287,7 @@ impl Book {
         if limit.is_upstream_limit() {
             return Some("it counts attempts at an upstream".to_owned());
         }
-        if !limit.matches.matches_named(request, &path.other_names) {
+        if !limit.matches.matches(request) {
             return Some("it matches another route, model or region".to_owned());
         }
         let tier = self.generations.tier_to_match(plan, &request.tenant);

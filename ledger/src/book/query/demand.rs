@@ -13,7 +13,7 @@ use crate::capacity::{BalanceDemand, Demand};
 use crate::command::{Command, Reserve};
 use crate::exact::Exact;
 use crate::ids::TenantId;
-use crate::labels::{LineageId, SentLabels};
+use crate::labels::LineageId;
 use crate::record::{LimitKind, Lineage};
 
 impl ProjectedLineage {
@@ -50,8 +50,7 @@ impl Book {
             let reserve =
                 Reserve { request: attempt.to_request(&sent.reserve.request), ..sent.reserve.clone() };
             let options = attempt.to_options();
-            let next =
-                SentReserve { reserve: &reserve, labels: SentLabels::none(), options: &options, ..sent };
+            let next = SentReserve { reserve: &reserve, options: &options, ..sent };
             if let Some(of_quotas) = self.compute_demand(next, Asker::NextAttempt, has_place, now_ms) {
                 // The request does not wait for its own limits, only to be refused by a quota.
                 if !has_place

@@ -11,7 +11,7 @@ use crate::book::{Book, has_matching_scope};
 use crate::command::Request;
 use crate::exact::Exact;
 use crate::ids::{LimitId, ModelName, RouteName, TenantId, UserId};
-use crate::labels::{Labels, LineageId, MODEL, REGION, ROUTE, SentLabels, join_dimensions};
+use crate::labels::{Labels, LineageId, MODEL, REGION, ROUTE, join_dimensions};
 use crate::plan::OtherNames;
 use crate::plan::{LabelSource, Level, Limit, Rollout, Rule};
 use crate::query::{QuerySubject, QuotaLine};
@@ -133,21 +133,15 @@ impl Book {
 
     /// Like [`Book::quota`] for the subject of a request, but with at most one quota for each limit: the one for the
     /// request's route, model and region. So the work does not depend on how many accounts the subject has.
-    pub fn quota_of_request(
-        &self,
-        request: &Request,
-        other_names: &OtherNames,
-        sent: &SentLabels,
-        at_ms: u64,
-    ) -> Vec<QuotaLine> {
+    pub fn quota_of_request(&self, request: &Request, at_ms: u64) -> Vec<QuotaLine> {
         let Some(plan) = self.plan().map(|published| &published.plan) else { return Vec::new() };
-        let labels = plan.accept_labels(sent).unwrap_or_default();
-        let route = plan.route_for_named(request, other_names).map(|route| &route.name);
+        let labels = plan.accept_labels(&request.labels).unwrap_or_default();
+        let route = plan.route_for(request).map(|route| &route.name);
         let dimensions = || join_dimensions(route, request.model.as_ref(), request.region.as_ref(), &labels);
         self.build_request_quotas(
             QuerySubject { tenant: Some(&request.tenant), user: request.user.as_ref(), labels: &labels },
             dimensions,
-            other_names.iter().map(ModelName::as_str),
+            request.other_names.iter().map(ModelName::as_str),
             at_ms,
         )
     }

@@ -162,6 +162,8 @@ limits:
             route: "chat".parse().unwrap(),
             model: Some(model.parse().unwrap()),
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE.with(Unit::Tokens, tokens),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,

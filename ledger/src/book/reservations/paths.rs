@@ -91,27 +91,23 @@ pub(crate) struct Path {
 
 impl Path {
     /// The path of a request under the active plan.
-    pub(crate) fn from_request(
-        generations: &Generations,
-        request: &Request,
-        other_names: &OtherNames,
-        sent: &SentLabels,
-    ) -> Result<Path, Refusal> {
-        check_other_names(request, other_names)?;
+    pub(crate) fn from_request(generations: &Generations, request: &Request) -> Result<Path, Refusal> {
+        check_other_names(request)?;
         let plan = &generations.plan().ok_or_else(no_plan_refusal)?.published.plan;
-        let route = plan.find_route_index(request, other_names).ok_or_else(|| no_route_refusal(request))?;
+        let route = plan.find_route_index(request).ok_or_else(|| no_route_refusal(request))?;
         let subject = Arc::new(Subject {
             tenant: request.tenant.clone(),
             user: request.user.clone(),
             route: plan.routes[route].name.clone(),
         });
         let lane = plan.routes[route].rollout.lane(&subject.route, &subject.tenant, subject.user.as_ref());
-        let labels = plan.accept_labels(sent).map_err(|problem| invalid(LABEL_NAMES_FIELD, problem))?;
+        let labels =
+            plan.accept_labels(&request.labels).map_err(|problem| invalid(LABEL_NAMES_FIELD, problem))?;
         let labels = labels.joined(&generations.effective_tenant_labels(plan, &request.tenant));
         let sources = [LabelSource::Tenant, LabelSource::Credential, LabelSource::Caller];
         let incomplete = plan.check_complete(&labels, &sources).err().map(String::into_boxed_str);
         let tier = generations.tier_to_match(plan, &request.tenant);
-        let applies = |limit: &Limit| limit.applies_with(request, other_names, &labels, tier);
+        let applies = |limit: &Limit| limit.applies_with(request, &labels, tier);
         let limits = plan.limits.iter().enumerate().filter(|(_, limit)| applies(limit));
         let legs: SmallVec<PathLeg, 8> = limits.map(|(index, limit)| PathLeg::new(index, limit)).collect();
         let model = request.model.clone();
@@ -122,17 +118,16 @@ impl Path {
             Labels::NONE
         };
         let requested_route = request.route.clone();
-        let sent = sent.clone();
         Ok(Path {
             edition: 0,
             requested_route,
             route,
             subject,
             model,
-            other_names: other_names.clone(),
+            other_names: request.other_names.clone(),
             region,
             upstream: None,
-            sent,
+            sent: request.labels.clone(),
             labels,
             dimensions,
             incomplete,
@@ -146,7 +141,6 @@ impl Path {
     pub(crate) fn from_upstream_attempt(
         generations: &Generations,
         request: &Request,
-        other_names: &OtherNames,
         upstream: &UpstreamName,
         by_gateway: bool,
     ) -> Result<Path, Refusal> {
@@ -156,7 +150,7 @@ impl Path {
                 "can be named only by a gateway, for a request that it runs itself",
             ));
         }
-        check_other_names(request, other_names)?;
+        check_other_names(request)?;
         let active = generations.plan().ok_or_else(no_plan_refusal)?;
         let plan = &active.published.plan;
         let route = plan
@@ -167,7 +161,7 @@ impl Path {
         let limits = plan.upstream_limits(
             upstream.as_str(),
             request.model.as_ref().map(ModelName::as_str),
-            other_names,
+            &request.other_names,
         );
         let legs = limits.filter_map(|limit| {
             let index = plan.limits.binary_search_by(|known| known.id.cmp(&limit.id)).ok()?;
@@ -183,7 +177,7 @@ impl Path {
                 route: request.route.clone(),
             }),
             model: request.model.clone(),
-            other_names: other_names.clone(),
+            other_names: request.other_names.clone(),
             region: None,
             upstream: Some(upstream.clone()),
             sent: SentLabels::NONE,
@@ -209,13 +203,13 @@ impl Path {
         self.incomplete.as_deref().map_or(Ok(()), |problem| Err(invalid("labels", problem)))
     }
 
-    fn is_for(&self, request: &Request, other_names: &OtherNames, sent: &SentLabels) -> bool {
-        self.sent == *sent
+    fn is_for(&self, request: &Request) -> bool {
+        self.sent == request.labels
             && self.subject.user == request.user
             && self.subject.tenant == request.tenant
             && self.requested_route == request.route
             && self.model == request.model
-            && self.other_names == *other_names
+            && self.other_names == request.other_names
             && self.region == request.region
     }
 
@@ -234,8 +228,8 @@ impl Path {
 }
 
 /// Refuses other names without a counted one. A limit that is keyed by the model would count them as no model.
-fn check_other_names(request: &Request, other_names: &OtherNames) -> Result<(), Refusal> {
-    if request.model.is_none() && !other_names.is_empty() {
+fn check_other_names(request: &Request) -> Result<(), Refusal> {
+    if request.model.is_none() && !request.other_names.is_empty() {
         return Err(invalid("other_names", "can be sent only with a model"));
     }
     Ok(())
@@ -250,13 +244,11 @@ impl Book {
         context: &CommandContext<'_>,
         work: impl FnOnce(&mut Book, &mut Path) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        let other_names = &context.options.other_names;
         let Some(upstream) = &context.options.upstream else {
-            return self.with_path(request, other_names, context.labels, work);
+            return self.with_path(request, work);
         };
         let by_gateway = context.is_by_gateway();
-        let mut path =
-            Path::from_upstream_attempt(&self.generations, request, other_names, upstream, by_gateway)?;
+        let mut path = Path::from_upstream_attempt(&self.generations, request, upstream, by_gateway)?;
         work(self, &mut path)
     }
 
@@ -266,12 +258,9 @@ impl Book {
     pub(crate) fn with_path<T>(
         &mut self,
         request: &Request,
-        other_names: &OtherNames,
-        labels: &SentLabels,
         work: impl FnOnce(&mut Book, &mut Path) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        let (cache_index, mut path) =
-            self.derived.paths.lend(&self.generations, request, other_names, labels)?;
+        let (cache_index, mut path) = self.derived.paths.lend(&self.generations, request)?;
         let result = work(self, &mut path);
         self.derived.paths.give_back(cache_index, path);
         result
@@ -349,18 +338,11 @@ impl Paths {
 
     /// Takes the path of a request out of the cache, or builds it. Also returns the index of its entry, for
     /// [`Paths::give_back`].
-    fn lend(
-        &mut self,
-        generations: &Generations,
-        request: &Request,
-        other_names: &OtherNames,
-        sent: &SentLabels,
-    ) -> Result<(usize, Box<Path>), Refusal> {
-        let hash = hash_request(request, other_names, sent);
+    fn lend(&mut self, generations: &Generations, request: &Request) -> Result<(usize, Box<Path>), Refusal> {
+        let hash = hash_request(request);
         let known = self.candidate_entries(hash).find(|at| {
             let entry = &self.entries[*at];
-            entry.hash == hash
-                && entry.path.as_ref().is_some_and(|path| path.is_for(request, other_names, sent))
+            entry.hash == hash && entry.path.as_ref().is_some_and(|path| path.is_for(request))
         });
         if let Some(at) = known {
             self.entries[at].used_ms = self.now_ms;
@@ -368,8 +350,7 @@ impl Paths {
                 return Ok((at, path));
             }
         }
-        let path =
-            Path { edition: self.edition, ..Path::from_request(generations, request, other_names, sent)? };
+        let path = Path { edition: self.edition, ..Path::from_request(generations, request)? };
         let at = known.unwrap_or_else(|| self.make_room(hash));
         self.entries[at] = CacheEntry { hash, used_ms: self.now_ms, path: None };
         Ok((at, Box::new(path)))
@@ -445,7 +426,7 @@ impl Paths {
     }
 }
 
-pub(crate) fn hash_request(request: &Request, other_names: &OtherNames, sent: &SentLabels) -> u64 {
+pub(crate) fn hash_request(request: &Request) -> u64 {
     let hash = hash_names(&[
         Some(request.tenant.as_str()),
         request.user.as_ref().map(UserId::as_str),
@@ -453,7 +434,8 @@ pub(crate) fn hash_request(request: &Request, other_names: &OtherNames, sent: &S
         request.model.as_ref().map(ModelName::as_str),
         request.region.as_ref().map(RegionName::as_str),
     ]);
-    let hash = other_names.iter().fold(hash, |hash, name| hash_more(hash, name.as_str()));
+    let sent = &request.labels;
+    let hash = request.other_names.iter().fold(hash, |hash, name| hash_more(hash, name.as_str()));
     if sent.is_empty() {
         hash
     } else {
@@ -497,13 +479,14 @@ limits:
                 route: "chat".parse().unwrap(),
                 model: None,
                 region: None,
+                other_names: Default::default(),
+                labels: Default::default(),
                 amounts: Amounts::NONE,
                 minimum: Amounts::NONE,
                 hold_ttl_ms: None,
             };
             paths.drop_unused(number.times(interval_ms));
-            let (at, path) =
-                paths.lend(&book.generations, &request, OtherNames::none(), &SentLabels::NONE).unwrap();
+            let (at, path) = paths.lend(&book.generations, &request).unwrap();
             paths.give_back(at, path);
         }
         assert_eq!(paths.path_count, paths.entries.iter().filter(|entry| entry.path.is_some()).count());

@@ -7,12 +7,12 @@ use crate::apply::CommandOutcome;
 use crate::book::{Book, IdRow};
 use crate::capacity::ReserveOptions;
 use crate::command::Reserve;
-use crate::labels::Labels;
 
 impl Reserve {
     /// The labels that the caller names are part of the request's digest. So the same id with other labels is a conflict.
     #[inline]
-    pub(crate) fn with_labels_in_digest(&self, labels: &Labels) -> Cow<'_, Reserve> {
+    pub(crate) fn with_labels_in_digest(&self) -> Cow<'_, Reserve> {
+        let labels = &self.request.labels.named;
         if labels.is_empty() {
             return Cow::Borrowed(self);
         }

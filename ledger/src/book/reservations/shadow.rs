@@ -169,6 +169,8 @@ limits:
             route: "chat".parse().unwrap(),
             model: None,
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE.with(Unit::Tokens, tokens),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,

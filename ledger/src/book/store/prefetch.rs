@@ -185,7 +185,7 @@ impl Book {
         let mut hashes = [0; PREFETCH_COMMANDS];
         for (hash, command) in hashes.iter_mut().zip(commands) {
             if let Command::Reserve(reserve) = command.plain() {
-                *hash = hash_request(&reserve.request, command.other_names(), command.labels());
+                *hash = hash_request(&reserve.request);
                 paths.prefetch(*hash);
             }
         }

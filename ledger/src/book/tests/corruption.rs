@@ -43,6 +43,8 @@ fn reserve(number: u128, tokens: u64) -> Command {
         route: "chat".parse().unwrap(),
         model: None,
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: Amounts::NONE.with(Unit::Tokens, tokens),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

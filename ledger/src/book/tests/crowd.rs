@@ -83,6 +83,8 @@ impl Crowd {
             route: "chat".parse().unwrap(),
             model: None,
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE.with(Unit::Tokens, tokens),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,

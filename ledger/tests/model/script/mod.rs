@@ -229,6 +229,8 @@ impl Caller {
             route: self.route_name(),
             model: self.model_name(),
             region: self.region_name(),
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts,
             minimum: Amounts::NONE,
             hold_ttl_ms: None,

@@ -122,7 +122,7 @@ impl AdmittedCall {
     /// rates, and `next_attempt` would block a quota. A tenant's key is refused also if access is open.
     pub(super) fn check_options(&self, command: &Command) -> Result<(), FieldError> {
         let options = command.options();
-        let field = if !options.other_names.is_empty() {
+        let field = if !command.other_names().is_empty() {
             "other_names"
         } else if options.rate_tokens.is_some() {
             "rate_tokens"

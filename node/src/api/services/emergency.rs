@@ -171,6 +171,7 @@ impl EmergencyService {
                 actor: fields::parse_name::<ActorName>("actor", &wire.actor)?,
             },
             subject: decode_subject(wire.subject.as_ref())?,
+            other_names: Default::default(),
             amounts: decode_amounts("amounts", wire.amounts.as_ref())?,
             minimum: Default::default(),
             ttl_ms: wire.ttl_ms,
@@ -275,13 +276,13 @@ fn make_issue_command(
         id: fields::parse_name::<ShardId>("id", &requested.id)?,
         holder: holder.clone(),
         subject: decode_subject(requested.subject.as_ref())?,
+        other_names: decode_other_names("other_names", &requested.other_names)?,
         amounts: decode_amounts("amounts", requested.amounts.as_ref())?,
         minimum: decode_amounts("minimum", requested.minimum.as_ref())?,
         ttl_ms: None,
         key: Some(key.id()),
     };
-    let other_names = decode_other_names("other_names", &requested.other_names)?;
-    Ok(Command::IssueShard(Box::new(issue)).with_other_names(other_names))
+    Ok(Command::IssueShard(Box::new(issue)))
 }
 
 /// The certificate of a committed shard, or the reason for the refusal. The leader signs only committed shards.

@@ -248,22 +248,18 @@ impl LimitsService {
         let described = wire.request.as_ref().ok_or_else(|| FieldError::missing("request"))?;
         let mut described = LedgerRequest::try_from(described).map_err(|error| error.inside("request"))?;
         described.user = self.cx.access.spelling.optional(described.user);
-        let other_names = decode_other_names("other_names", &wire.other_names)?;
+        described.other_names = decode_other_names("other_names", &wire.other_names)?;
         let mut labels = decode_sent(&wire.labels, &wire.credential_labels)?;
         let tenant = &described.tenant;
         let user = described.user.as_ref();
         self.cx.read_with_permissions(|permissions, _| permissions.check_subject(tenant, user))?;
         labels.of_credential = self.cx.labels_to_read(Some((tenant, user)), &labels.of_credential)?;
+        described.labels = labels;
         self.cx.wait_for_read_point(wire.stale, at).await?;
         let now_ms = self.cx.now_ms();
         let stops = wire.lines.as_ref().map(|lines| StopSearch {
             request: &described,
-            labels: &labels,
-            options: ReserveOptions {
-                other_names: other_names.clone(),
-                rate_tokens: wire.rate_tokens,
-                ..ReserveOptions::default()
-            },
+            options: ReserveOptions { rate_tokens: wire.rate_tokens, ..ReserveOptions::default() },
             question: lines,
             lines: self.cx.node.lines(),
             waiting: self.cx.node.list_waiting(),
@@ -273,7 +269,7 @@ impl LimitsService {
             let revision = book.revision();
             let at_ms = now_ms.max(book.clock_ms());
             let generation = book.generation();
-            match book.explain_named(&described, &other_names, wire.rate_tokens, &labels, now_ms) {
+            match book.explain(&described, wire.rate_tokens, now_ms) {
                 Ok(mut explanation) => {
                     let stop = stops
                         .map_or(Ok(None), |stops| stops.complete(&mut explanation, permissions, book))?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::capacity::{BalanceDemand, Demand, LineRefusal, ReserveOptions, UpstreamAttempt};
 use holdfast_ledger::command::{Request, Reserve, Sender};
-use holdfast_ledger::labels::{Explanation, SentLabels};
+use holdfast_ledger::labels::Explanation;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Book, Command, ReservationId};
 use holdfast_proto::convert::commands::decode_attempt;
@@ -19,7 +19,6 @@ use crate::propose::line::{Lines, WaitingList};
 /// A request that is explained, and the lines that it would meet.
 pub(super) struct StopSearch<'a> {
     pub(super) request: &'a Request,
-    pub(super) labels: &'a SentLabels,
     pub(super) options: ReserveOptions,
     pub(super) question: &'a v1::ExplainLines,
     pub(super) lines: &'a Lines,
@@ -98,7 +97,6 @@ impl StopSearch<'_> {
             key: None,
         };
         let command = Command::Reserve(reserve)
-            .with_labels(self.labels.clone())
             .with_options(Some(Arc::new(ReserveOptions { next_attempt, ..self.options.clone() })))
             .sent_by(Some(&Sender::Gateway));
         book.demand(&command, self.now_ms)

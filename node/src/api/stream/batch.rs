@@ -198,9 +198,6 @@ impl<W: Wire> Batch<W> {
             head.by = self.admitted.sender(head.by);
 
             // Move the optional parts from the head into the command.
-            if !head.labels.is_empty() {
-                command = command.map(|command| command.with_labels(std::mem::take(&mut head.labels)));
-            }
             if !head.details.is_empty() {
                 command = command.map(|command| command.with_details(std::mem::take(&mut head.details)));
             }

@@ -70,7 +70,7 @@ impl CommandGroup {
 
     #[inline]
     pub(crate) fn add(&mut self, head: Head, command: Command, hidden: Option<OriginalId>) {
-        let Head { correlation, deadline_ms: _, want, start, by, labels: _, details: _, options: _ } = head;
+        let Head { correlation, deadline_ms: _, want, start, by, details: _, options: _ } = head;
         self.pending_answers.push(PendingAnswer {
             correlation,
             kind: Kind::of(&command),

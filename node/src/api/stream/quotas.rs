@@ -2,7 +2,7 @@
 //! every response.
 
 use holdfast_ledger::command::Request;
-use holdfast_ledger::{Answer, Command, OtherNames, SentLabels};
+use holdfast_ledger::{Answer, Command};
 use holdfast_proto::v1;
 
 use crate::api::{Context, pages};
@@ -11,18 +11,14 @@ use crate::limits::ANSWER_QUOTA_BYTES_MAX;
 /// A request for quotas.
 pub(super) struct QuotaRequest {
     /// The request of a reserve. For other commands the reservation's receipt says which quotas are meant.
-    request: Option<Box<(Request, OtherNames, SentLabels)>>,
+    request: Option<Box<Request>>,
 }
 
 impl QuotaRequest {
     /// A request for the quotas after `command`.
     pub(crate) fn for_command(command: &Command) -> QuotaRequest {
         let request = match command.plain() {
-            Command::Reserve(reserve) => Some(Box::new((
-                reserve.request.clone(),
-                command.other_names().clone(),
-                command.labels().clone(),
-            ))),
+            Command::Reserve(reserve) => Some(Box::new(reserve.request.clone())),
             _ => None,
         };
         QuotaRequest { request }
@@ -32,9 +28,7 @@ impl QuotaRequest {
     pub(crate) fn read(&self, cx: &Context, answer: &Answer) -> Vec<v1::QuotaLine> {
         let now_ms = cx.now_ms();
         let quotas = match (self.request.as_deref(), answer) {
-            (Some((request, other_names, labels)), _) => {
-                cx.replica().read(|book| book.quota_of_request(request, other_names, labels, now_ms))
-            }
+            (Some(request), _) => cx.replica().read(|book| book.quota_of_request(request, now_ms)),
             (None, Answer::Reservation(receipt)) => {
                 cx.replica().read(|book| book.quota_of_hold(&receipt.hold, now_ms))
             }

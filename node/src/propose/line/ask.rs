@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use holdfast_ledger::capacity::{BalanceDemand, LineRefusal, Wait, Waiting};
-use holdfast_ledger::command::{Reserve, Sender};
+use holdfast_ledger::command::{Request, Reserve, Sender};
 use holdfast_ledger::{Command, ReservationId};
 
 /// A place belongs to one request of one tenant.
@@ -35,8 +35,8 @@ impl Ask<'_> {
         let mut context = DefaultHasher::new();
         (&reserve.request.tenant, &reserve.request.user).hash(&mut context);
         if !is_by_gateway {
-            (&command.labels().named, &command.labels().of_credential, &options.other_names)
-                .hash(&mut context);
+            let Request { labels, other_names, .. } = &reserve.request;
+            (&labels.named, &labels.of_credential, other_names).hash(&mut context);
         }
         let key = PlaceKey {
             first_id: wait.place.unwrap_or(reserve.id),

@@ -54,6 +54,8 @@ fn reserve(tenant: &str, amount: u64) -> Reserve {
         route: "chat.generate".parse().unwrap(),
         model: Some("large".parse().unwrap()),
         region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
         amounts: tokens(amount),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,

@@ -6,13 +6,14 @@
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
+use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::command::Reserve;
 use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::display;
 
 use super::{Admission, Backing, CallerReserve, Candidate, Owner, Refusal};
-use crate::admission::engine::policy::{NamedRequest, Policy};
+use crate::admission::engine::policy::Policy;
 use crate::admission::engine::tools::spans;
 use crate::reserve::keys::Repetition;
 use crate::reserve::keys::reserve_once;
@@ -86,7 +87,7 @@ impl Admission {
     ) -> Result<Reservation, Refusal> {
         let _permit = self.breaker.enter(Some(&candidate.request.tenant))?;
         let began = Instant::now();
-        let request = key.into_iter().fold(candidate.request.plain.clone().into(), Request::idempotency_key);
+        let request = key.into_iter().fold(candidate.request.clone().into(), Request::idempotency_key);
         let outcome = self.client_for(candidate, deadline).reserve(request).await;
         // The ledger may have made the reservation although no answer came, so release it in the background.
         if let Err(CallError::Unknown(unknown)) = &outcome
@@ -111,13 +112,11 @@ impl Admission {
             .client
             .with_quotas()
             .with_deadline(deadline)
-            .with_labels(candidate.labels.clone())
-            .with_reserve_options(candidate.options.reserve.cloned())
-            .with_other_names(&candidate.request.other_names);
+            .with_reserve_options(candidate.options.reserve.cloned());
         let reserve = Reserve {
             id: caller.id,
             attempt: 0,
-            request: candidate.request.plain.clone(),
+            request: candidate.request.clone(),
             request_digest: [0; 32],
             key: caller.key.cloned(),
         };
@@ -126,11 +125,7 @@ impl Admission {
     }
 
     pub(super) fn client_for(&self, candidate: &Candidate<'_>, deadline: Duration) -> Client {
-        self.client
-            .with_deadline(deadline)
-            .with_labels(candidate.labels.clone())
-            .with_reserve_options(candidate.options.reserve.cloned())
-            .with_other_names(&candidate.request.other_names)
+        self.client.with_deadline(deadline).with_reserve_options(candidate.options.reserve.cloned())
     }
 
     /// Records the outcome of one reserve in the metrics and the circuit breaker, and converts an error to a `Refusal`.
@@ -142,7 +137,7 @@ impl Admission {
     ) -> Result<T, Refusal> {
         let outcome = outcome.map_err(CallError::without_access);
         self.metrics.admission_seconds.observe(began.elapsed().as_secs_f64());
-        self.refused.note(candidate.request, candidate.labels, outcome.is_err());
+        self.refused.note(candidate.request, outcome.is_err());
         self.breaker.record(&self.client, &outcome);
         let gateway_chose_id = matches!(candidate.options.owner, Owner::Process { .. });
         outcome.map_err(|error| match error {
@@ -160,7 +155,7 @@ impl Admission {
         })
     }
 
-    fn note_refusal(&self, no: &Failure, request: &NamedRequest, policy: &Policy) {
+    fn note_refusal(&self, no: &Failure, request: &command::Request, policy: &Policy) {
         if let Some(rejection) = &no.facts.rejection {
             self.shards.yield_to_refusal(request, rejection, policy);
         }

@@ -15,7 +15,7 @@ use super::{Admission, Backing, Candidate, Refusal};
 use crate::admission::engine::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
 use crate::admission::engine::link::ledger_breaker::CallBarrier;
 use crate::admission::engine::operations::AnnouncedOperation;
-use crate::{Brief, CallError, ErrorReason, SentLabels};
+use crate::{Brief, CallError, ErrorReason};
 
 /// A reservation whose operation is in the journal already.
 pub struct AnnouncedReservation {
@@ -33,8 +33,9 @@ impl RefusedCallers {
         RefusedCallers((0..REFUSED_CALLERS).map(|_| AtomicU8::new(0)).collect())
     }
 
-    fn counter_for(&self, request: &Request, labels: &SentLabels) -> &AtomicU8 {
+    fn counter_for(&self, request: &Request) -> &AtomicU8 {
         let user = request.user.as_ref().map_or("", |user| user.as_str());
+        let labels = &request.labels;
         let values = labels.named.iter().chain(labels.of_credential.iter()).map(|(_, value)| value);
         let tenant_hash = xxh3_64(request.tenant.as_str().as_bytes());
         let hash =
@@ -42,17 +43,17 @@ impl RefusedCallers {
         &self.0[hash as usize % REFUSED_CALLERS]
     }
 
-    pub(super) fn note(&self, request: &Request, labels: &SentLabels, is_refused: bool) {
+    pub(super) fn note(&self, request: &Request, is_refused: bool) {
         let next = |left: u8| if is_refused { Some(TWO_STEPS_AFTER_REFUSAL) } else { left.checked_sub(1) };
         // Fails if the counter stays 0.
-        let _ = self.counter_for(request, labels).try_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let _ = self.counter_for(request).try_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 }
 
 impl Admission {
     /// Whether the ledger will probably admit a request.
-    pub fn expects_to_admit(&self, request: &Request, labels: &SentLabels) -> bool {
-        self.refused.counter_for(request, labels).load(Ordering::Relaxed) == 0 && self.breaker.is_reachable()
+    pub fn expects_to_admit(&self, request: &Request) -> bool {
+        self.refused.counter_for(request).load(Ordering::Relaxed) == 0 && self.breaker.is_reachable()
     }
 
     /// Reserves, and starts in the same step if that is possible.
@@ -79,9 +80,9 @@ impl Admission {
         began: Instant,
         deadline: Duration,
     ) -> Option<Result<Backing, Refusal>> {
-        let Candidate { request, labels, .. } = *candidate;
+        let Candidate { request, .. } = *candidate;
         let journal_timeout = deadline / JOURNAL_SHARE_OF_DEADLINE;
-        if !self.expects_to_admit(request, labels) || !self.operations.can_announce(journal_timeout) {
+        if !self.expects_to_admit(request) || !self.operations.can_announce(journal_timeout) {
             return None;
         }
         let _permit = match self.breaker.enter(Some(&request.tenant)) {
@@ -96,7 +97,7 @@ impl Admission {
         let client = self.client_for(candidate, deadline.saturating_sub(began.elapsed()));
         // Set before the call, because this future may be dropped while it waits for the answer.
         operation.may_be_held = true;
-        let outcome = client.reserve_started_brief(id, request.plain.clone(), name).await;
+        let outcome = client.reserve_started_brief(id, request.clone(), name).await;
         operation.may_be_held = matches!(outcome, Ok(_) | Err(CallError::Unknown(_)));
         // Write the journal entry for the next request only after the answer. The gateway may share its disk with a
         // node, whose write it would otherwise delay.

@@ -2,13 +2,13 @@
 //! ledger, runs on an emergency shard, or runs uncounted. The `Backing` of a grant says which of the three cases
 //! applies.
 
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::IdError;
 
 use super::{Admission, AdmitOptions, Backing, Candidate, Grant, KeyClaim, Refusal};
 use crate::admission::engine::journal::JournalError;
 use crate::admission::engine::link::outage::Outage;
 use crate::admission::engine::operations::{OperationStartError, RunningOperation};
-use crate::admission::engine::policy::NamedRequest;
 use crate::admission::engine::reports::details::describe_lost_end;
 use crate::admission::engine::reports::runs::OpenRun;
 use crate::admission::engine::shards::{ShardRun, ShardStartError};
@@ -17,7 +17,7 @@ use crate::core::OperationEnd;
 use crate::core::wallet::NamedRun;
 use crate::reserve::keys::RequestKey;
 use crate::usage::Details;
-use crate::{Amounts, ReservationId, SentLabels, v1};
+use crate::{Amounts, ReservationId, v1};
 
 /// A running request, and what counts its usage.
 pub enum Execution {
@@ -45,23 +45,16 @@ impl Admission {
     pub async fn begin(
         &self,
         mut grant: Grant,
-        request: &NamedRequest,
-        labels: &SentLabels,
+        request: &Request,
         trace_id: &str,
     ) -> Result<(Execution, KeyClaim), StartError> {
         let claim = std::mem::take(&mut grant.claim);
-        let execution = self.start(grant, request, labels, trace_id).await?;
+        let execution = self.start(grant, request, trace_id).await?;
         claim.start(execution.id());
         Ok((execution, claim))
     }
 
-    async fn start(
-        &self,
-        grant: Grant,
-        request: &NamedRequest,
-        labels: &SentLabels,
-        trace_id: &str,
-    ) -> Result<Execution, StartError> {
+    async fn start(&self, grant: Grant, request: &Request, trace_id: &str) -> Result<Execution, StartError> {
         let Grant { backing, policy, key, without_ledger, .. } = grant;
         let key = key.as_ref();
         let usage_deadline_ms = policy.usage_deadline_ms(request);
@@ -79,7 +72,7 @@ impl Admission {
             // This process has nothing to count: the usage is already booked, or the caller settles it.
             Backing::Booked | Backing::CallerOwned(_) => return Ok(Execution::Uncounted(None)),
             Backing::Shard(..) | Backing::Uncounted => {
-                return Box::pin(self.begin_without_ledger(backing, request, labels, key, trace_id)).await;
+                return Box::pin(self.begin_without_ledger(backing, request, key, trace_id)).await;
             }
         };
         match begun {
@@ -87,10 +80,10 @@ impl Admission {
             // The ledger became unreachable between the reserve and the start, so the rules for outages apply.
             Err(OperationStartError::OutOfReach(error)) => {
                 let options = AdmitOptions { without_ledger, ..AdmitOptions::default() };
-                let candidate = Candidate { request, labels, options, policy };
+                let candidate = Candidate { request, options, policy };
                 let refusal = Refusal::from_undecided_call(&self.client, error);
                 let backing = self.admit_without_ledger(&candidate, refusal).map_err(StartError::Refused)?;
-                Box::pin(self.begin_without_ledger(backing, request, labels, key, trace_id)).await
+                Box::pin(self.begin_without_ledger(backing, request, key, trace_id)).await
             }
             Err(OperationStartError::Refused(error)) => {
                 Err(StartError::Refused(Refusal::from_undecided_call(&self.client, error)))
@@ -102,19 +95,18 @@ impl Admission {
     async fn begin_without_ledger(
         &self,
         backing: Backing,
-        request: &NamedRequest,
-        labels: &SentLabels,
+        request: &Request,
         key: Option<&RequestKey>,
         trace_id: &str,
     ) -> Result<Execution, StartError> {
         let Backing::Shard(mut run, outage) = backing else {
             let details =
                 self.make_details(v1::UsageDetails { trace_id: trace_id.to_owned(), ..Default::default() });
-            return Ok(Execution::Uncounted(self.runs.begin(request, labels, &details).map(Box::new)));
+            return Ok(Execution::Uncounted(self.runs.begin(request, &details).map(Box::new)));
         };
         let named_run = key
             .and_then(|key| key.name(0).parse().ok())
-            .map(|key| NamedRun { key, request_digest: labels.named.digest_with(request.digest()) });
+            .map(|key| NamedRun { key, request_digest: request.digest_with_labels() });
         match run.start(named_run).await {
             Ok(()) => Ok(Execution::ByShard(run)),
             Err(ShardStartError::Shard(why)) => {

@@ -29,32 +29,25 @@ pub use self::used_keys::KeyClaim;
 
 pub use self::waiting::AdmissionWaiter;
 
-use crate::SentLabels;
-use crate::admission::engine::policy::{NamedRequest, Policy};
+use crate::admission::engine::policy::Policy;
 use crate::admission::engine::reports::traffic::OutageResult;
 use crate::admission::engine::tools::log_throttle::LogThrottle;
 
 /// A request on its way through the admission.
 struct Candidate<'a> {
-    request: &'a NamedRequest,
-    labels: &'a SentLabels,
+    request: &'a Request,
     options: AdmitOptions<'a>,
     policy: Arc<Policy>,
 }
 
 impl Admission {
     /// Admits a request, or says why not.
-    pub async fn admit(
-        &self,
-        request: &NamedRequest,
-        labels: &SentLabels,
-        mut options: AdmitOptions<'_>,
-    ) -> Result<Grant, Refusal> {
+    pub async fn admit(&self, request: &Request, mut options: AdmitOptions<'_>) -> Result<Grant, Refusal> {
         // A request that has waited is known to exceed a limit, so an outage must not let it pass.
         if options.has_waited() {
             options.without_ledger = OutageFallback::Never;
         }
-        let candidate = Candidate { request, labels, options, policy: self.require_policy()? };
+        let candidate = Candidate { request, options, policy: self.require_policy()? };
         self.keys.check_unknown_to_ledger(&candidate)?;
         let answer = self.ask_ledger(&candidate).await;
         self.finish_admission(candidate, answer)
@@ -63,20 +56,19 @@ impl Admission {
     /// As [`Admission::admit`], if the entry point has no room to ask the ledger.
     pub fn admit_at_ceiling(
         &self,
-        request: &NamedRequest,
-        labels: &SentLabels,
+        request: &Request,
         options: AdmitOptions<'_>,
         full: holdfast_ceiling::Full,
     ) -> Result<Grant, Refusal> {
         self.finish_admission(
-            Candidate { request, labels, options, policy: self.require_policy()? },
+            Candidate { request, options, policy: self.require_policy()? },
             Err(full.into()),
         )
     }
 
     /// Whether a provider's model is frozen for the caller of a request, as far as this process knows.
-    pub fn is_model_frozen(&self, request: &Request, labels: &SentLabels, model: &str) -> bool {
-        self.policy().is_some_and(|policy| self.freezes.covers_model(request, labels, model, &policy))
+    pub fn is_model_frozen(&self, request: &Request, model: &str) -> bool {
+        self.policy().is_some_and(|policy| self.freezes.covers_model(request, model, &policy))
     }
 
     fn require_policy(&self) -> Result<Arc<Policy>, Refusal> {
@@ -89,11 +81,11 @@ impl Admission {
         answer: Result<Backing, Refusal>,
     ) -> Result<Grant, Refusal> {
         let backing = answer.or_else(|refusal| self.admit_without_ledger(&candidate, refusal));
-        let Candidate { request, labels, options, .. } = candidate;
+        let Candidate { request, options, .. } = candidate;
         if let Err(refusal) = &backing
             && !options.may_pass_refusal
         {
-            self.count_refusal(refusal, request, labels);
+            self.count_refusal(refusal, request);
         }
         let backing = backing?;
         if !options.is_at_upstream() {
@@ -115,20 +107,20 @@ impl Admission {
 
     /// Counts a refusal that the caller gets. An entry point calls this only if it has set
     /// [`AdmitOptions::may_pass_refusal`]. Otherwise the admission has already counted the refusal.
-    pub fn count_refusal(&self, refusal: &Refusal, request: &Request, labels: &SentLabels) {
+    pub fn count_refusal(&self, refusal: &Refusal, request: &Request) {
         if let Refusal::Limit(no) = refusal
             && no.waiting().is_none()
             && let Some(rejection) = &no.facts.rejection
         {
-            self.traffic.count_refusal(request, labels, rejection);
+            self.traffic.count_refusal(request, rejection);
         }
         if let Refusal::Unavailable(_) = refusal {
-            self.traffic.count_in_outage(request, labels, OutageResult::Refused, &self.breaker);
+            self.traffic.count_in_outage(request, OutageResult::Refused, &self.breaker);
         }
         if let Refusal::Busy(full) = refusal
             && let Some(ceiling) = full.facts.metadata.get("ceiling")
         {
-            self.traffic.count_at_ceiling(request, labels, ceiling);
+            self.traffic.count_at_ceiling(request, ceiling);
         }
         // Log refusals for wrong labels. The usage record has no row for them, and often only an operator can help, for
         // example if a new tenant lacks a required label.

@@ -2,8 +2,10 @@
 //!
 //! The ledger refuses a program's reserve if its model has a price. All others are admitted and booked, with a warning.
 
+use holdfast_proto::ledger::command::Request;
+
 use super::Admission;
-use crate::admission::engine::policy::{NamedRequest, Policy, is_free};
+use crate::admission::engine::policy::{Policy, is_free};
 use crate::{Amounts, Unit};
 
 /// Whether there are tokens, but no money.
@@ -14,7 +16,7 @@ fn lacks_money(amounts: &Amounts) -> bool {
 impl Policy {
     /// The option `needs_money` of a program's reserve. The gateway cannot add the money itself, since a total of tokens has no
     /// single price.
-    pub fn needs_money(&self, request: &NamedRequest) -> bool {
+    pub fn needs_money(&self, request: &Request) -> bool {
         let has_price = |model: &str| self.price(model).is_some_and(|price| !is_free(&price));
         lacks_money(&request.amounts)
             && self.can_require_money()
@@ -25,14 +27,14 @@ impl Policy {
 
 impl Admission {
     /// Checks a request that was admitted or reported.
-    pub fn check_stated_money(&self, request: &NamedRequest, policy: &Policy) {
+    pub fn check_stated_money(&self, request: &Request, policy: &Policy) {
         if !lacks_money(&request.amounts) {
             return;
         }
         let mut of_money = policy.plan().limits.iter().filter(|limit| limit.unit == Unit::Micros);
-        let Some(limit) = of_money.find(|limit| {
-            limit.applies_to_named(request, &request.other_names) && policy.may_limit_apply(limit, request)
-        }) else {
+        let Some(limit) =
+            of_money.find(|limit| limit.applies_to(request) && policy.may_limit_apply(limit, request))
+        else {
             return;
         };
         self.metrics.money_unstated.inc();

@@ -82,7 +82,7 @@ impl UsedKeys {
 }
 
 /// The hashes of a request's key and of its content. `None` if it has no key, or never runs without the ledger.
-fn hash_key(Candidate { request, labels, options, policy }: &Candidate<'_>) -> Option<(u128, [u8; 32])> {
+fn hash_key(Candidate { request, options, policy }: &Candidate<'_>) -> Option<(u128, [u8; 32])> {
     let key = options.owner.process_key()?;
     if policy.route_for(request)?.on_unavailable == OnUnavailable::Closed
         && policy.lane(request) == Some(Lane::Enforced)
@@ -93,7 +93,7 @@ fn hash_key(Candidate { request, labels, options, policy }: &Candidate<'_>) -> O
     let key_hash = truncate_hash(Sha256::new().chain_update(format!("{}\n{}", request.tenant, key.name(0))));
     let content = match key.content() {
         Some(content) => Sha256::digest(content).into(),
-        None => labels.named.digest_with(request.digest()),
+        None => request.digest_with_labels(),
     };
     Some((key_hash, content))
 }

@@ -2,18 +2,18 @@
 //! the request runs on an emergency shard or uncounted.
 
 use holdfast_proto::ledger::answer;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Route;
 use holdfast_proto::ledger::record::Lane;
 
 use super::decide::{Decision, Obstacle, decide};
 use super::{Admission, AdmitOptions, Backing, Candidate, OutageFallback, Refusal};
 use crate::admission::engine::link::outage::Outage;
-use crate::admission::engine::policy::NamedRequest;
 use crate::admission::engine::reports::traffic::OutageResult;
 
 impl Admission {
     /// Whether a request runs uncounted while the ledger does not answer.
-    pub fn passes_in_outage(&self, request: &NamedRequest) -> bool {
+    pub fn passes_in_outage(&self, request: &Request) -> bool {
         let Some(policy) = self.policy() else { return false };
         policy.route_for(request).zip(policy.lane(request)).is_some_and(|(route, lane)| {
             decide(Obstacle::Outage, route.on_unavailable, lane, OutageFallback::default()) == Decision::Pass
@@ -26,7 +26,7 @@ impl Admission {
         candidate: &Candidate<'_>,
         refusal: Refusal,
     ) -> Result<Backing, Refusal> {
-        let Candidate { request, labels, options, policy } = candidate;
+        let Candidate { request, options, policy } = candidate;
         let Some(obstacle) = find_obstacle(&refusal, options) else { return Err(refusal) };
         let Some((route, lane)) = policy.route_for(request).zip(policy.lane(request)) else {
             return Err(refusal);
@@ -42,10 +42,9 @@ impl Admission {
             Refusal::Unavailable(outage) => outage,
             _ => Outage::other("the ledger is busy"),
         };
-        let count =
-            |result: OutageResult| self.traffic.count_in_outage(request, labels, result, &self.breaker);
+        let count = |result: OutageResult| self.traffic.count_in_outage(request, result, &self.breaker);
         if decision == Decision::UseShard {
-            return match self.shards.admit(request, labels, policy, options.may_shorten_on_shard) {
+            return match self.shards.admit(request, policy, options.may_shorten_on_shard) {
                 Ok(run) => {
                     count(OutageResult::OnShard);
                     Ok(Backing::Shard(Box::new(run), outage))
@@ -73,11 +72,11 @@ impl Admission {
 
     /// Makes those checks of the ledger that need no balance.
     fn check_rules(&self, candidate: &Candidate<'_>, route: &Route, lane: Lane) -> Result<(), Refusal> {
-        let Candidate { request, labels, policy, .. } = candidate;
+        let Candidate { request, policy, .. } = candidate;
         self.keys.check(candidate)?;
         route.check_request(request, lane).map_err(|invalid| Refusal::Invalid((&invalid).into()))?;
-        policy.check_labels(request, labels).map_err(|invalid| Refusal::Invalid(invalid.into()))?;
-        if let Some(rejection) = self.freezes.find_rejection(request, labels, policy)
+        policy.check_labels(request).map_err(|invalid| Refusal::Invalid(invalid.into()))?;
+        if let Some(rejection) = self.freezes.find_rejection(request, policy)
             && lane == Lane::Enforced
         {
             return Err(Refusal::Limit((&answer::Refusal::Rejected(rejection)).into()));

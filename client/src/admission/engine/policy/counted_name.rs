@@ -7,12 +7,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName};
 use holdfast_proto::ledger::plan::{Limit, Plan, PriceBook, pattern_matches, pattern_of};
 use holdfast_proto::ledger::record::FreezeScope;
 
-use super::{ModelNames, ModelSettings, NamedRequest, Policy, PriceSource, resolve};
+use super::{ModelNames, ModelSettings, Policy, PriceSource, resolve};
 
 /// The error if a request's models have different limits. Only one of them answers, so a limit would miss the request, or
 /// count it wrongly.
@@ -75,12 +76,12 @@ impl Policy {
     ///
     /// # Errors
     /// The models behind the name have different limits. The request then has the best name.
-    pub fn rename_model(&self, request: &mut NamedRequest) -> Result<(), AmbiguousModel> {
+    pub fn rename_model(&self, request: &mut Request) -> Result<(), AmbiguousModel> {
         let Some(requested) = request.model.clone() else { return Ok(()) };
         let models = self.models_behind(requested.as_str());
         let counted = self.choose_counted_name(request, &models, &[]).transpose();
         request.model = counted.as_ref().map_or_else(|ambiguous| Some(ambiguous.best.clone()), Clone::clone);
-        if let Some(name) = &request.plain.model {
+        if let Some(name) = &request.model {
             request.other_names = self.list_other_names(name.as_str(), &models);
         }
         counted.map(drop)
@@ -217,7 +218,7 @@ impl Policy {
     /// `None` if the name is not valid.
     fn describe_choice(&self, request: &Request, name: &str) -> Option<NameChoice> {
         let name: ModelName = name.parse().ok()?;
-        let named = Request { model: Some(name.clone()), ..request.clone() };
+        let named = Request { model: Some(name.clone()), other_names: OtherNames::NONE, ..request.clone() };
         let limits: Vec<&Limit> =
             self.plan.limits_for(&named).filter(|limit| self.may_limit_apply(limit, request)).collect();
         Some(NameChoice {

@@ -2,11 +2,12 @@
 //! model, fewer tokens, or removed fields. The result is for a program that runs the request itself, outside of
 //! Holdfast's gateway.
 
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::Rewrite;
 
-use super::{NamedRequest, Policy};
-use crate::{Degrade, SentLabels, Tier};
+use super::Policy;
+use crate::{Degrade, Tier};
 
 /// Fields, each with those that providers refuse without it.
 const DEPENDENTS: [(&str, &[&str]); 3] = [
@@ -33,20 +34,14 @@ impl Policy {
 
     /// `requested`: the model as the caller has named it. `tier`: how full the budget is. The cheaper model is left out if
     /// the caller may not use it.
-    pub fn degrade(
-        &self,
-        request: &NamedRequest,
-        labels: &SentLabels,
-        requested: Option<&ModelName>,
-        tier: Tier,
-    ) -> Degrade {
+    pub fn degrade(&self, request: &Request, requested: Option<&ModelName>, tier: Tier) -> Degrade {
         let Some(rewrite) = self.route_for(request).and_then(|route| route.degrade.at(tier)) else {
             return Degrade::default();
         };
         let provider_models =
             requested.into_iter().flat_map(|requested| self.models_behind(requested.as_str()));
         let cheaper = self.find_cheaper_model(rewrite, provider_models).map(ModelName::as_str);
-        let allowed = self.allowed_models(request, labels);
+        let allowed = self.allowed_models(request);
         let is_allowed = |name: &&str| {
             self.models_behind(name).iter().all(|model| allowed.find_refusing_list(name, model).is_none())
         };

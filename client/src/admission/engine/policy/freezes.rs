@@ -16,11 +16,11 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{CredentialCache, LatestPolicy, ModelNames, NamedRequest, Policy};
+use super::{CredentialCache, LatestPolicy, ModelNames, Policy};
 use crate::admission::engine::limits::{
     EVENTS_PAUSE, FREEZES_CHECK, TENANTS_CHANGED_MAX, TENANTS_READ_AT_ONCE,
 };
-use crate::{CallError, Client, Labels, Rejection, SentLabels, TenantId, Unit, v1};
+use crate::{CallError, Client, Labels, Rejection, TenantId, Unit, v1};
 
 /// A scope, and at most one label.
 type Freeze = (FreezeScope, Labels);
@@ -51,33 +51,21 @@ impl Freezes {
 
     /// Whether this caller is frozen specifically for a provider's model. A freeze that covers all models of the request
     /// does not count: the ledger checks it, and may have lifted it already.
-    pub(crate) fn covers_model(
-        &self,
-        request: &Request,
-        labels: &SentLabels,
-        model: &str,
-        policy: &Policy,
-    ) -> bool {
+    pub(crate) fn covers_model(&self, request: &Request, model: &str, policy: &Policy) -> bool {
         let by_tenant = self.by_tenant.read();
         let Some(freezes) = by_tenant.get(&request.tenant) else { return false };
         let names = policy.name_models(request, &[model], &[]).unwrap_or_default();
-        let with_model = NamedRequest::new(request.clone(), names);
-        let without_model = NamedRequest::new(request.clone(), ModelNames::default());
-        list_callers_freezes(freezes, request).any(|freeze| {
-            covers(freeze, &with_model, labels, policy) && !covers(freeze, &without_model, labels, policy)
-        })
+        let with_model = names.give_to(request.clone());
+        let without_model = ModelNames::default().give_to(request.clone());
+        list_callers_freezes(freezes, request)
+            .any(|freeze| covers(freeze, &with_model, policy) && !covers(freeze, &without_model, policy))
     }
 
     /// The refusal of a request, if a freeze covers it.
-    pub(crate) fn find_rejection(
-        &self,
-        request: &NamedRequest,
-        labels: &SentLabels,
-        policy: &Policy,
-    ) -> Option<Rejection> {
+    pub(crate) fn find_rejection(&self, request: &Request, policy: &Policy) -> Option<Rejection> {
         let by_tenant = self.by_tenant.read();
         let (scope, _) = list_callers_freezes(by_tenant.get(&request.tenant)?, request)
-            .find(|freeze| covers(freeze, request, labels, policy))?;
+            .find(|freeze| covers(freeze, request, policy))?;
         Some(Rejection {
             generation: policy.generation(),
             limit: (&scope.route).into(),
@@ -179,20 +167,15 @@ fn list_callers_freezes<'a>(
 }
 
 /// Whether a freeze of the request's caller covers the request.
-fn covers(
-    (scope, frozen_labels): &Freeze,
-    request: &NamedRequest,
-    labels: &SentLabels,
-    policy: &Policy,
-) -> bool {
+fn covers((scope, frozen_labels): &Freeze, request: &Request, policy: &Policy) -> bool {
     // Only the ledger knows the labels of a tenant. If a freeze of this tenant names such a label, assume that the
     // tenant has it.
     let has_label = |label: (&str, &str)| {
         policy.plan().source_of(label.0) == Some(LabelSource::Tenant)
-            || labels.all().iter().any(|sent_label| sent_label == label)
+            || request.labels.all().iter().any(|sent_label| sent_label == label)
     };
     policy.route_for(request).is_some_and(|route| scope.only_route().is_none_or(|only| route.name == *only))
-        && scope.model.as_ref().is_none_or(|frozen| request.all_names().any(|name| name == frozen))
+        && scope.model.as_ref().is_none_or(|frozen| request.model_names().any(|name| name == frozen))
         && (scope.region.is_none() || scope.region == request.region)
         && frozen_labels.iter().all(has_label)
 }
@@ -234,14 +217,14 @@ mod tests {
     fn a_freeze_of_the_caller_hides_no_freeze_of_a_model() {
         let plan = "schema: admissionBudget.v1\nroutes: [{ name: chat }]\nlimits: {}\n";
         let policy = Policy::from_plan_text(plan);
-        let request = crate::Request::new("acme", "chat").to_reserve(0, 0).unwrap().request;
+        let request = crate::Request::new("acme", "chat").check(&Default::default()).unwrap();
         let of_caller = FreezeScope::of_route(request.tenant.clone(), None, "chat".parse().unwrap());
         let of_model = FreezeScope { model: Some("small".parse().unwrap()), ..of_caller.clone() };
         let scopes = vec![(of_caller, Labels::default()), (of_model, Labels::default())];
         let freezes = Freezes::new(Gauge::default());
         freezes.by_tenant.write().insert(request.tenant.clone(), [(None, scopes)].into());
 
-        let covers = |model| freezes.covers_model(&request, &SentLabels::default(), model, &policy);
+        let covers = |model| freezes.covers_model(&request, model, &policy);
         assert_eq!([covers("small"), covers("large")], [true, false]);
     }
 }

@@ -16,6 +16,7 @@ mod records;
 use std::sync::Arc;
 
 use holdfast_proto::FieldError;
+use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::answer::LABEL_NAMES_FIELD;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName, RouteName, TenantId};
@@ -26,7 +27,6 @@ use holdfast_proto::ledger::plan::{
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::rules::{BUDGET_HOLDS, IDS_SECRET, STATED_MONEY};
 use holdfast_proto::ledger::shard::ShardSubject;
-use holdfast_proto::ledger::{SentLabels, Unit};
 use holdfast_proto::v1::QuotaLine;
 use quick_cache::sync::Cache;
 use tokio::sync::watch;
@@ -40,7 +40,7 @@ pub(crate) use self::freezes::Freezes;
 pub use self::model_settings::{Biller, ModelSettings};
 pub use self::models::AllowedModels;
 use self::models::KnownModel;
-pub use self::names::{ModelNames, NamedRequest};
+pub use self::names::ModelNames;
 pub use self::prices::{
     NameForms, PriceSource, ResolvedModel, find_plain_entry, is_free, is_router_name, resolve, strip_date,
     sum_token_prices,
@@ -129,7 +129,7 @@ impl Policy {
     }
 
     /// Whether a limit with `wait_max` may count a request.
-    pub fn may_wait(&self, request: &NamedRequest) -> bool {
+    pub fn may_wait(&self, request: &Request) -> bool {
         self.limits_for(request).any(|limit| limit.wait_max_ms().is_some())
     }
 
@@ -139,7 +139,7 @@ impl Policy {
     }
 
     /// Whether a budget may count a request, and can hold its worst case.
-    pub fn holds_worst_case(&self, request: &NamedRequest) -> bool {
+    pub fn holds_worst_case(&self, request: &Request) -> bool {
         self.rules_version >= BUDGET_HOLDS && self.limits_for(request).any(Limit::is_budget)
     }
 
@@ -159,31 +159,29 @@ impl Policy {
     }
 
     /// The route that decides about a request.
-    pub fn route_for(&self, request: &NamedRequest) -> Option<&Route> {
-        self.plan.route_for_named(request, &request.other_names)
+    pub fn route_for(&self, request: &Request) -> Option<&Route> {
+        self.plan.route_for(request)
     }
 
     /// The limits that may count a request. Only the ledger knows all labels.
-    pub fn limits_for<'a>(&'a self, request: &'a NamedRequest) -> impl Iterator<Item = &'a Limit> {
-        self.plan.limits_for_named(request, &request.other_names)
+    pub fn limits_for<'a>(&'a self, request: &'a Request) -> impl Iterator<Item = &'a Limit> {
+        self.plan.limits_for(request)
     }
 
     /// The rates that may count a request. Only the ledger knows all labels.
-    pub fn rates_for<'a>(&'a self, request: &'a NamedRequest) -> impl Iterator<Item = &'a Limit> {
+    pub fn rates_for<'a>(&'a self, request: &'a Request) -> impl Iterator<Item = &'a Limit> {
         self.plan.limits.iter().filter(move |limit| {
-            limit.is_rate()
-                && limit.applies_to_named(request, &request.other_names)
-                && self.may_limit_apply(limit, request)
+            limit.is_rate() && limit.applies_to(request) && self.may_limit_apply(limit, request)
         })
     }
 
     /// Whether a limit may count the money of a request.
-    pub fn counts_money(&self, request: &NamedRequest) -> bool {
+    pub fn counts_money(&self, request: &Request) -> bool {
         self.limits_for(request).any(|limit| limit.unit == Unit::Micros)
     }
 
     /// Whether a limit other than a rate may count the tokens of a request, or a limit may count money that it costs.
-    pub fn costs_budget(&self, request: &NamedRequest) -> bool {
+    pub fn costs_budget(&self, request: &Request) -> bool {
         let costs_money = request.amounts.get(Unit::Micros).is_some_and(|micros| micros > 0);
         self.limits_for(request).any(|limit| {
             (limit.unit == Unit::Tokens && !limit.is_rate()) || (limit.unit == Unit::Micros && costs_money)
@@ -191,7 +189,7 @@ impl Policy {
     }
 
     /// How long a request may run without a renewal, ms.
-    pub(crate) fn usage_deadline_ms(&self, request: &NamedRequest) -> u64 {
+    pub(crate) fn usage_deadline_ms(&self, request: &Request) -> u64 {
         // The route may be missing because the ledger has a newer plan. A minute is safe, since it is shorter than any
         // sensible deadline.
         self.route_for(request).map_or(60_000, |route| route.usage_deadline_ms)
@@ -206,15 +204,17 @@ impl Policy {
     }
 
     /// The lane that decides about a request. `None` if no route matches it.
-    pub fn lane(&self, request: &NamedRequest) -> Option<Lane> {
+    pub fn lane(&self, request: &Request) -> Option<Lane> {
         let route = self.route_for(request)?;
         Some(route.rollout.lane(&route.name, &request.tenant, request.user.as_ref()))
     }
 
     /// Checks the labels of a request as the ledger would, for admissions without it. Only the ledger knows those of the tenant.
-    pub fn check_labels(&self, request: &NamedRequest, sent: &SentLabels) -> Result<(), FieldError> {
-        let labels =
-            self.plan.accept_labels(sent).map_err(|problem| FieldError::new(LABEL_NAMES_FIELD, problem))?;
+    pub fn check_labels(&self, request: &Request) -> Result<(), FieldError> {
+        let labels = self
+            .plan
+            .accept_labels(&request.labels)
+            .map_err(|problem| FieldError::new(LABEL_NAMES_FIELD, problem))?;
         match self.lane(request) {
             Some(Lane::Shadow) => Ok(()),
             _ => self
@@ -233,7 +233,7 @@ impl Policy {
     /// The limits that count a request. `rows` are the ledger's quota rows for this request; global limits and groups have none.
     pub fn list_applicable_limits<'a>(
         &'a self,
-        request: &'a NamedRequest,
+        request: &'a Request,
         rows: &'a [QuotaLine],
     ) -> impl Iterator<Item = ApplicableLimit<'a>> {
         let route = self.route_for(request).map(|route| route.name.as_str());
@@ -253,7 +253,7 @@ impl Policy {
 
     /// The lineages that count a request in the enforced lane, each with its unit. A lineage identifies one subject's
     /// balance of one limit over all periods.
-    pub(crate) fn lineages(&self, request: &NamedRequest) -> Vec<(Unit, LineageKey)> {
+    pub(crate) fn lineages(&self, request: &Request) -> Vec<(Unit, LineageKey)> {
         let Some(route) = self.route_for(request) else { return Vec::new() };
         let lineage_of =
             |limit: &Limit| (limit.unit, LineageKey::of(limit, request, &route.name, Lane::Enforced));
@@ -276,7 +276,7 @@ impl Policy {
 
     /// The price of a request's tokens at a provider's model. `has_tokens`: the gateway counts them. If such a request names no model, it has the price
     /// for unknown models.
-    pub fn cost(&self, request: &NamedRequest, model: Option<&ModelName>, has_tokens: bool) -> Cost {
+    pub fn cost(&self, request: &Request, model: Option<&ModelName>, has_tokens: bool) -> Cost {
         if !self.counts_money(request) {
             return Cost::Uncounted;
         }

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use holdfast_proto::figures::add_cost_at;
-use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{ModelList, Plan, Price};
 
 use super::names::list_names;
 use super::prices::strip_snapshot;
-use super::{ModelSettings, NamedRequest, Policy, ResolvedModel, empty_cache, resolve};
+use super::{ModelSettings, Policy, ResolvedModel, empty_cache, resolve};
 
 /// What the policy caches about a provider's model.
 #[derive(Debug)]
@@ -49,11 +48,11 @@ impl AllowedModels {
 
 impl Policy {
     /// The lists that bind the caller of a request.
-    pub fn allowed_models(&self, request: &Request, labels: &SentLabels) -> AllowedModels {
+    pub fn allowed_models(&self, request: &Request) -> AllowedModels {
         let Request { tenant, user, .. } = request;
         let applies = |list: &ModelList| {
             let tier = self.plan.tier_of(self.record(tenant));
-            list.applies_to(tenant, tier, user.as_ref(), &labels.of_credential)
+            list.applies_to(tenant, tier, user.as_ref(), &request.labels.of_credential)
         };
         let lists = self.plan.allowed_models.iter().filter(|(_, list)| applies(list));
         AllowedModels {
@@ -123,7 +122,7 @@ impl Policy {
     /// Completes a request as a gateway would: sets the names of its model, and adds the cost of the
     /// tokens. `prompt` is the number of input tokens. Returns false if no cost was added: the request names money
     /// itself, no limit counts money, or there is no price.
-    pub fn complete_request(&self, request: &mut NamedRequest, prompt: u64, upstream: Option<&str>) -> bool {
+    pub fn complete_request(&self, request: &mut Request, prompt: u64, upstream: Option<&str>) -> bool {
         let (_, resolved) = self.resolve_for_hold(request.model.as_ref().map_or("", |model| model.as_str()));
         // If no name matches all limits, the request gets the best one. That is good enough to explain its limits.
         let _ = self.rename_model(request);

@@ -3,13 +3,11 @@
 //! The list depends only on the prices and the aliases, so no new limit or route takes a name away. A request
 //! carries it to the ledger, beside its counted name.
 
-use std::ops::{Deref, DerefMut};
-
+use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::limits::OTHER_NAMES_BYTES_MAX;
 use holdfast_proto::ledger::plan::{Match, PriceBook};
-use holdfast_proto::ledger::{Amounts, OtherNames};
 
 use super::prices::list_entries;
 use super::{ModelSettings, Policy, ResolvedModel};
@@ -22,49 +20,10 @@ pub struct ModelNames {
     pub others: OtherNames,
 }
 
-/// A request with the other names of its model. Ask the [`Policy`] for its route and its limits: the methods of the plan
-/// see only the counted name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NamedRequest {
-    pub plain: Request,
-    pub other_names: OtherNames,
-}
-
-impl NamedRequest {
+impl ModelNames {
     /// Replaces the model of a request.
-    pub fn new(request: Request, names: ModelNames) -> NamedRequest {
-        NamedRequest { plain: Request { model: names.counted, ..request }, other_names: names.others }
-    }
-
-    /// The same request with other amounts.
-    pub fn with_amounts(mut self, amounts: Amounts) -> NamedRequest {
-        self.amounts = amounts;
-        self
-    }
-
-    /// The counted name, and then the others.
-    pub(super) fn all_names(&self) -> impl Iterator<Item = &ModelName> {
-        self.other_names.all_names(self.model.as_ref())
-    }
-}
-
-impl From<Request> for NamedRequest {
-    fn from(plain: Request) -> NamedRequest {
-        NamedRequest { plain, other_names: OtherNames::NONE }
-    }
-}
-
-impl Deref for NamedRequest {
-    type Target = Request;
-
-    fn deref(&self) -> &Request {
-        &self.plain
-    }
-}
-
-impl DerefMut for NamedRequest {
-    fn deref_mut(&mut self) -> &mut Request {
-        &mut self.plain
+    pub fn give_to(self, request: Request) -> Request {
+        Request { model: self.counted, other_names: self.others, ..request }
     }
 }
 
@@ -101,8 +60,8 @@ impl Policy {
     }
 
     /// Adds the other names to a request that is counted under the model that it has.
-    pub fn add_other_names(&self, request: &mut NamedRequest) {
-        if let Some(counted) = &request.plain.model {
+    pub fn add_other_names(&self, request: &mut Request) {
+        if let Some(counted) = &request.model {
             let counted = counted.as_str();
             request.other_names = self.list_other_names(counted, &self.models_behind(counted));
         }
@@ -127,7 +86,7 @@ impl Policy {
 
     /// The subject of the emergency shard for a request. It has only the other names that add a route or a limit, so
     /// that all other spellings of a model share one shard. Freezes need no name here: the gateway checks them itself.
-    pub(crate) fn name_shard_subject(&self, request: &NamedRequest) -> NamedSubject {
+    pub(crate) fn name_shard_subject(&self, request: &Request) -> NamedSubject {
         let subject = self.shard_subject(request);
         let Some(counted) = &subject.model else { return subject.into() };
         let adds_match = |name: &&str| {
@@ -183,9 +142,9 @@ limits:
         .with_model_settings(&Arc::new(settings))
     }
 
-    fn request(model: &str) -> NamedRequest {
+    fn request(model: &str) -> Request {
         let stated = crate::Request::new("acme", "chat").model(model);
-        stated.to_reserve(0, 0).unwrap().request.into()
+        stated.check(&Default::default()).unwrap()
     }
 
     fn texts(names: &OtherNames) -> Vec<&str> {

@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use holdfast_ceiling::{Ceiling, Full, Permit};
-use holdfast_proto::convert::commands::{decode_other_names, encode_other_names};
-use holdfast_proto::convert::labels::{decode_sent, encode_labels};
 use holdfast_proto::ledger::command::Report;
 use parking_lot::Mutex;
 use prost::Message;
@@ -185,12 +183,7 @@ impl BacklogItem for UsageReport {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let report = v1::ReportRequest {
-            labels: encode_labels(&self.labels.named),
-            credential_labels: encode_labels(&self.labels.of_credential),
-            other_names: encode_other_names(&self.other_names),
-            ..(&self.report).into()
-        };
+        let report = v1::ReportRequest::from(&self.report);
         let details = self.details.as_bytes().to_vec();
         StoredReport { report: Some(report), origin: self.origin as u32, details }.encode_to_vec()
     }
@@ -199,20 +192,11 @@ impl BacklogItem for UsageReport {
         let stored = StoredReport::decode(value).map_err(|error| error.to_string())?;
         let wire = stored.report.ok_or("it has no report")?;
         let report = Report::try_from(&wire).map_err(|error| error.to_string())?;
-        let labels = decode_sent(&wire.labels, &wire.credential_labels).map_err(|error| error.to_string())?;
-        let other_names =
-            decode_other_names("other_names", &wire.other_names).map_err(|error| error.to_string())?;
         let origins = [Origin::Envoy, Origin::Caller, Origin::MeasuredOverrun, Origin::CallerOverrun];
         let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin);
         // The usage must be booked, also without its details.
         let details = read_details(&stored.details).unwrap_or(Details::NONE);
-        Ok(UsageReport {
-            report,
-            other_names,
-            labels,
-            origin: origin.ok_or("its origin is unknown")?,
-            details,
-        })
+        Ok(UsageReport { report, origin: origin.ok_or("its origin is unknown")?, details })
     }
 }
 
@@ -234,14 +218,14 @@ mod tests {
             route: "r".parse().unwrap(),
             model: None,
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE.with(Unit::Tokens, 7),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         };
         UsageReport {
             report: Report { id: ReservationId(1), request, key: None },
-            other_names: OtherNames::NONE,
-            labels: SentLabels::NONE,
             origin: Origin::Envoy,
             details: Details::NONE,
         }
@@ -285,10 +269,12 @@ mod tests {
 
         let label = |name, value| Labels::new([(name, value)]).unwrap();
         let labels = SentLabels { named: label("run", "r"), of_credential: label("key", "k") };
-        let with_labels = UsageReport { labels, ..usage("a") };
+        let mut with_labels = usage("a");
+        with_labels.report.request.labels = labels;
         assert_eq!(UsageReport::decode(&UsageReport::encode(&with_labels)), Ok(with_labels));
 
-        let with_names = UsageReport { other_names: OtherNames::new(["b", "c"]).unwrap(), ..usage("a") };
+        let mut with_names = usage("a");
+        with_names.report.request.other_names = OtherNames::new(["b", "c"]).unwrap();
         assert_eq!(UsageReport::decode(&UsageReport::encode(&with_names)), Ok(with_names));
 
         let detailed = UsageReport { details: read_details(b"\x0a\x01a").unwrap(), ..usage("a") };

@@ -4,7 +4,7 @@
 use holdfast_proto::ledger::command::Request;
 
 use super::{Origin, Reports, UsageReport};
-use crate::{Amounts, CallError, Client, SentLabels, TenantId, v1};
+use crate::{Amounts, CallError, Client, TenantId, v1};
 
 /// How far the time in an id may be ahead of the ledger's, with a margin.
 const ID_AHEAD_MS: u64 = 10_000;
@@ -18,38 +18,30 @@ pub(crate) struct LostUsage<'a> {
     /// Needed only without `request`.
     pub(crate) tenant: Option<&'a TenantId>,
     pub(crate) request: Option<&'a Request>,
-    pub(crate) labels: Option<&'a SentLabels>,
 }
 
 impl Reports {
     /// Counts and logs a report that will never be booked.
-    pub fn note_lost_report(&self, UsageReport { report, labels, origin, .. }: &UsageReport, why: &str) {
+    pub fn note_lost_report(&self, UsageReport { report, origin, .. }: &UsageReport, why: &str) {
         match origin {
             // The caller got no acknowledgement.
             Origin::Caller => return,
             Origin::Envoy => _ = self.metrics.envoy_lost.inc(),
             Origin::MeasuredOverrun | Origin::CallerOverrun => {}
         }
-        let lost = LostUsage {
-            used: report.used(),
-            request: Some(&report.request),
-            labels: Some(labels),
-            ..LostUsage::default()
-        };
+        let lost = LostUsage { used: report.used(), request: Some(&report.request), ..LostUsage::default() };
         self.note_lost(lost, why);
     }
 
-    pub(crate) fn note_lost(
-        &self,
-        LostUsage { used, id, tenant, request, labels }: LostUsage<'_>,
-        why: &str,
-    ) {
+    pub(crate) fn note_lost(&self, LostUsage { used, id, tenant, request }: LostUsage<'_>, why: &str) {
         self.metrics.reports_lost.inc();
         let tenant = request.map(|request| &request.tenant).or(tenant).map(TenantId::as_str);
         let user = request.and_then(|request| Some(request.user.as_ref()?.as_str()));
         let route = request.map(|request| request.route.as_str());
         let model = request.and_then(|request| Some(request.model.as_ref()?.as_str()));
-        let labels = labels.filter(|labels| !labels.is_empty()).map(|labels| labels.all().to_string());
+        let labels = request
+            .filter(|request| !request.labels.is_empty())
+            .map(|request| request.labels.all().to_string());
         let used: Vec<_> = used.iter().map(|(unit, amount)| format!("{unit}: {amount}")).collect();
         let used = used.join(", ");
         match self.log_throttle.note_problem("lost") {

@@ -22,7 +22,6 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join_all;
 use holdfast_ceiling::Full;
 use holdfast_proto::convert::events::amounts_in_words;
-use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::command::{Report, Request};
 use holdfast_proto::ledger::ids::IdempotencyKey;
 use holdfast_proto::ledger::plan::LabelSource;
@@ -44,15 +43,13 @@ use crate::admission::engine::limits::{
 };
 use crate::admission::engine::link::ledger_breaker::LedgerBreaker;
 use crate::admission::engine::metrics::AdmissionMetrics;
-use crate::admission::engine::policy::{LatestPolicy, NamedRequest};
+use crate::admission::engine::policy::LatestPolicy;
 use crate::admission::engine::tools::log_throttle::LogThrottle;
 
 use crate::admission::engine::tools::names::truncate_hash;
 use crate::core::OperationEnd;
 use crate::usage::Details;
-use crate::{
-    Amounts, CallError, Client, Decided, Done, ErrorReason, ReservationId, SentLabels, TenantId, v1,
-};
+use crate::{Amounts, CallError, Client, Decided, Done, ErrorReason, ReservationId, TenantId, v1};
 
 /// Who says that something was used. The numbers are stored in the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,25 +67,19 @@ pub enum Origin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UsageReport {
     pub report: Report,
-    pub other_names: OtherNames,
-    pub labels: SentLabels,
     pub origin: Origin,
     pub details: Details,
 }
 
 impl UsageReport {
-    fn named_request(&self) -> NamedRequest {
-        NamedRequest { plain: self.report.request.clone(), other_names: self.other_names.clone() }
-    }
-
     /// The handle that sends this report.
     fn sender(&self, client: &Client) -> Client {
-        let UsageReport { report, other_names, labels, origin, details } = self;
+        let UsageReport { report, origin, details } = self;
         let client = match origin {
             Origin::Envoy | Origin::MeasuredOverrun => client.as_gateway(),
             Origin::Caller | Origin::CallerOverrun => client.for_caller(&report.request.tenant),
         };
-        client.with_labels(labels.clone()).with_details(details.clone()).with_other_names(other_names)
+        client.with_details(details.clone())
     }
 }
 
@@ -156,26 +147,18 @@ impl Reports {
     /// A report under a new id. `request.amounts` is the usage.
     pub fn new_report(
         &self,
-        request: NamedRequest,
-        labels: SentLabels,
+        request: Request,
         key: Option<IdempotencyKey>,
         origin: Origin,
         details: Details,
     ) -> UsageReport {
-        let NamedRequest { plain, other_names } = request;
-        let request = Request { minimum: Amounts::NONE, hold_ttl_ms: None, ..plain };
-        UsageReport {
-            report: Report { id: self.new_id(), request, key },
-            other_names,
-            labels,
-            origin,
-            details,
-        }
+        let request = Request { minimum: Amounts::NONE, hold_ttl_ms: None, ..request };
+        UsageReport { report: Report { id: self.new_id(), request, key }, origin, details }
     }
 
     /// A report of what a request holds, as text for [`Reports::book_lost`].
-    pub fn encode_hold_report(&self, request: &NamedRequest, labels: SentLabels) -> String {
-        let usage = self.new_report(request.clone(), labels, None, Origin::MeasuredOverrun, Details::NONE);
+    pub fn encode_hold_report(&self, request: &Request) -> String {
+        let usage = self.new_report(request.clone(), None, Origin::MeasuredOverrun, Details::NONE);
         BASE64_STANDARD.encode(usage.encode())
     }
 
@@ -200,11 +183,11 @@ impl Reports {
         };
         let used = amounts_in_words(&end.actual, None);
         tracing::warn!(reservation = %id, tenant = tenant.as_str(), used, "a restore has lost this reservation, so its usage is booked as a report");
-        let mut request = hold.named_request();
+        let mut request = hold.report.request;
         request.amounts = end.actual.iter().fold(request.amounts, |all, (unit, used)| all.with(unit, used));
         // Two gateways may follow the same work.
         let key = format!("lost.{id}").parse().ok();
-        self.book_later(self.new_report(request, hold.labels, key, hold.origin, details)).await;
+        self.book_later(self.new_report(request, key, hold.origin, details)).await;
     }
 
     fn new_id(&self) -> ReservationId {
@@ -356,7 +339,8 @@ impl Reports {
 
     /// Removes the labels that the plan has stopped allowing while a report waited, so that all other limits still count it.
     /// Returns false if nothing was removed. A caller's own report stays as it is, since the caller may repeat it.
-    fn drop_outdated_labels(&self, UsageReport { labels, origin, .. }: &mut UsageReport) -> bool {
+    fn drop_outdated_labels(&self, UsageReport { report, origin, .. }: &mut UsageReport) -> bool {
+        let labels = &mut report.request.labels;
         if *origin == Origin::Caller {
             return false;
         }

@@ -24,13 +24,13 @@ use crate::admission::engine::limits::{
 };
 use crate::admission::engine::link::ledger_breaker::LedgerBreaker;
 use crate::admission::engine::metrics::AdmissionMetrics;
-use crate::admission::engine::policy::{LatestPolicy, NamedRequest};
+use crate::admission::engine::policy::LatestPolicy;
 use crate::admission::engine::tools::clock::unix_ms;
 use crate::admission::engine::tools::log_throttle::LogThrottle;
 use crate::core::OperationEnd;
 use crate::core::wallet::used_amounts;
 use crate::usage::Details;
-use crate::{Amounts, CallError, Client, ErrorReason, ReservationId, SentLabels, Unit, v1};
+use crate::{Amounts, CallError, Client, ErrorReason, ReservationId, Unit, v1};
 
 /// The runs of one gateway that the usage record lacks.
 pub struct Runs {
@@ -143,16 +143,11 @@ impl Runs {
     }
 
     /// Notes a request that an `open` route lets pass. Does not wait for the disk. `None`: the request gets no row.
-    pub fn begin(
-        self: &Arc<Self>,
-        request: &NamedRequest,
-        labels: &SentLabels,
-        details: &Details,
-    ) -> Option<OpenRun> {
+    pub fn begin(self: &Arc<Self>, request: &Request, details: &Details) -> Option<OpenRun> {
         let permit = self.take_permit(request)?;
         let id = self.new_id();
         let estimate = request.amounts_asked();
-        let run = self.describe(id, request, labels, estimate, details);
+        let run = self.describe(id, request, estimate, details);
         let begun = Change::put(Space::OPEN_RUNS, &id.0.to_be_bytes(), run.encode_to_vec());
         // If the journal has no room now, it gets only the end.
         let _ = self.journal.change_now([begun.ok(), None]);
@@ -160,15 +155,9 @@ impl Runs {
     }
 
     /// As [`Runs::begin`], for a request whose usage is known at once.
-    pub fn record_finished_run(
-        &self,
-        request: &NamedRequest,
-        labels: &SentLabels,
-        used: Amounts,
-        details: &Details,
-    ) {
+    pub fn record_finished_run(&self, request: &Request, used: Amounts, details: &Details) {
         if let Some(permit) = self.take_permit(request) {
-            self.push(permit, self.describe(self.new_id(), request, labels, used, details), None);
+            self.push(permit, self.describe(self.new_id(), request, used, details), None);
         }
     }
 
@@ -185,19 +174,18 @@ impl Runs {
     pub(crate) fn describe(
         &self,
         id: ReservationId,
-        request: &NamedRequest,
-        labels: &SentLabels,
+        request: &Request,
         used: Amounts,
         details: &Details,
     ) -> v1::UsageRun {
         let amounts = OperationEnd::used(used).actual;
-        let plain = Request { amounts, minimum: Amounts::NONE, hold_ttl_ms: None, ..request.plain.clone() };
+        let plain = Request { amounts, minimum: Amounts::NONE, hold_ttl_ms: None, ..request.clone() };
         let now_ms = self.client.ledger_ms();
         v1::UsageRun {
             id: id.to_string(),
             request: Some((&plain).into()),
             other_names: encode_other_names(&request.other_names),
-            labels: encode_labels(&labels.all()),
+            labels: encode_labels(&request.labels.all()),
             started_at_ms: now_ms,
             ended_at_ms: now_ms,
             details: v1::UsageDetails::of(details),
@@ -373,26 +361,23 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
         Runs::new("a", &Arc::new(journal), &left, &client, policy, breaker, metrics)
     }
 
-    fn request(tenant: &str) -> NamedRequest {
-        NamedRequest::from(Request {
+    fn request(tenant: &str) -> Request {
+        Request {
             tenant: tenant.parse().unwrap(),
             user: None,
             route: "r".parse().unwrap(),
             model: None,
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE.with(Unit::Tokens, 7),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
-        })
+        }
     }
 
     fn pass(runs: &Runs, tenant: &str) {
-        runs.record_finished_run(
-            &request(tenant),
-            &SentLabels::NONE,
-            request(tenant).amounts,
-            &Details::NONE,
-        );
+        runs.record_finished_run(&request(tenant), request(tenant).amounts, &Details::NONE);
     }
 
     fn numbers(runs: &Runs) -> Vec<(u64, u64)> {
@@ -404,7 +389,7 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
         let dir = tempfile::tempdir().unwrap();
         let first = start(dir.path());
         pass(&first, "acme");
-        let running = first.begin(&request("beta"), &SentLabels::NONE, &Details::NONE);
+        let running = first.begin(&request("beta"), &Details::NONE);
         first.journal.close().await;
         drop(running);
 

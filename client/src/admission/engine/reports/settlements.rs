@@ -268,16 +268,10 @@ mod tests {
         assert_eq!(settlement.encode(), golden);
         assert_eq!(Settlement::decode(golden), Ok(settlement.clone()));
 
-        let request = crate::Request::new("t", "r").tokens(9).to_reserve(0, 0).unwrap().request;
+        let request = crate::Request::new("t", "r").tokens(9).check(&Default::default()).unwrap();
         let report = holdfast_proto::ledger::command::Report { id: ReservationId(1), request, key: None };
         let origin = super::super::Origin::CallerOverrun;
-        let original = UsageReport {
-            report,
-            other_names: Default::default(),
-            labels: crate::SentLabels::NONE,
-            origin,
-            details: Details::NONE,
-        };
+        let original = UsageReport { report, origin, details: Details::NONE };
         let inner = original.encode();
         let longer = [&golden[..], &[0x4a, inner.len() as u8], &inner, b"\x50\x01"].concat();
         let settlement = Settlement { original: Some(Box::new(original)), is_tentative: true, ..settlement };

@@ -124,7 +124,6 @@ impl Reports {
                 id: Some(id.to_string()),
                 tenant: Some(tenant),
                 request: original.as_ref().map(|original| &original.report.request),
-                labels: original.as_ref().map(|original| &original.labels),
             };
             self.note_lost(lost, &error.to_string());
         }
@@ -222,12 +221,12 @@ impl Reports {
         details: &Details,
     ) -> Result<Progress, CallError> {
         let Some(policy) = self.policy.borrow().clone() else { return Ok(Progress::Waiting) };
-        let (request, labels) = match original {
-            Some(original) => (original.named_request(), original.labels.clone()),
+        let request = match original {
+            Some(original) => original.report.request.clone(),
             None => rebuild_request(receipt, &policy)?,
         };
         let key = Report::late_key(receipt.id);
-        let mut usage = self.new_report(request.with_amounts(amounts), labels, key, origin, details.clone());
+        let mut usage = self.new_report(request.with_amounts(amounts), key, origin, details.clone());
         self.drop_outdated_labels(&mut usage);
         match self.send(&usage.sender(&self.client), &usage).await {
             Err(error) if is_transient(&error) => Ok(Progress::Waiting),

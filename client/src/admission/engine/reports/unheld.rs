@@ -3,13 +3,13 @@
 
 use holdfast_ceiling::Full;
 use holdfast_proto::ledger::command::Report;
+use holdfast_proto::ledger::command::Request;
 
 use super::settling::Progress;
 use super::{LostUsage, Origin, Reports, UsageReport};
-use crate::admission::engine::policy::NamedRequest;
 use crate::core::wallet::take_unheld;
 use crate::usage::Details;
-use crate::{Amounts, CallError, ErrorReason, Receipt, ReservationId, SentLabels, Unit};
+use crate::{Amounts, CallError, ErrorReason, Receipt, ReservationId, Unit};
 
 /// The part of a stated usage that needs a report.
 pub struct Unheld {
@@ -80,13 +80,11 @@ impl Reports {
     /// Too many reports wait. Nothing was changed.
     pub async fn enqueue_unheld(
         &self,
-        request: &NamedRequest,
-        labels: &SentLabels,
+        request: &Request,
         Unheld { used, details, id }: Unheld,
     ) -> Result<(), Full> {
         let key = Report::late_key(id);
         let request = request.clone().with_amounts(used);
-        self.enqueue_durably(self.new_report(request, labels.clone(), key, Origin::CallerOverrun, details))
-            .await
+        self.enqueue_durably(self.new_report(request, key, Origin::CallerOverrun, details)).await
     }
 }

@@ -24,6 +24,7 @@ mod yielding;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{RouteName, ShardId, UserId};
 use holdfast_proto::ledger::plan::{Emergency, OnUnavailable};
 use holdfast_proto::ledger::shard::ShardSubject;
@@ -43,11 +44,11 @@ use crate::admission::engine::journal::Entry;
 use crate::admission::engine::limits::{SHARD_NOTICES_MAX, SHARD_ROUTES_MAX};
 use crate::admission::engine::link::ledger_breaker::LedgerBreaker;
 use crate::admission::engine::metrics::AdmissionMetrics;
-use crate::admission::engine::policy::{LatestPolicy, NamedRequest, Policy};
+use crate::admission::engine::policy::{LatestPolicy, Policy};
 use crate::admission::engine::settings::AdmissionSettings;
 use crate::core::keeper::{Keeper, ShardCaps, ShardPlan};
 use crate::core::wallet::{RunRequest, ShardFigures, ShardState, Wallet};
-use crate::{Amounts, Client, SentLabels, Unit, v1};
+use crate::{Amounts, Client, Unit, v1};
 
 /// The shards of one gateway.
 pub struct Shards {
@@ -137,7 +138,7 @@ impl Shards {
     }
 
     /// Counts a request that the ledger admitted, to find the busiest subjects.
-    pub fn record_admission(&self, request: &NamedRequest, policy: &Policy) {
+    pub fn record_admission(&self, request: &Request, policy: &Policy) {
         if find_emergency_settings(request, policy).is_some() {
             let named = policy.name_shard_subject(request);
             let route = &named.subject.route;
@@ -173,8 +174,7 @@ impl Shards {
     /// Says why the request was not admitted.
     pub fn admit(
         self: &Arc<Self>,
-        request: &NamedRequest,
-        labels: &SentLabels,
+        request: &Request,
         policy: &Policy,
         may_shorten: bool,
     ) -> Result<ShardRun, String> {
@@ -198,7 +198,7 @@ impl Shards {
                 self.metrics.shard_admissions.inc();
                 let mut request = request.clone();
                 request.amounts = request.amounts.capped_at(&held);
-                Ok(ShardRun::new(Arc::clone(self), run, request, labels.clone(), named.subject))
+                Ok(ShardRun::new(Arc::clone(self), run, request, named.subject))
             }
             Err(refusal) => {
                 let subjects = &mut state.refused_subjects;
@@ -271,10 +271,7 @@ impl ShardsState {
 }
 
 /// What the plan says about the shards of a request's route. `None` if the request may not use a shard.
-pub(crate) fn find_emergency_settings<'a>(
-    request: &NamedRequest,
-    policy: &'a Policy,
-) -> Option<&'a Emergency> {
+pub(crate) fn find_emergency_settings<'a>(request: &Request, policy: &'a Policy) -> Option<&'a Emergency> {
     let route = policy.route_for(request)?;
     if route.on_unavailable != OnUnavailable::Shard {
         return None;

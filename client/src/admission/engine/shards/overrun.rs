@@ -57,7 +57,7 @@ impl ShardRun {
         details: &Details,
     ) -> UsageReport {
         let request = self.request().clone().with_amounts(amounts);
-        reports.new_report(request, self.labels().clone(), None, origin, strip_tokens_and_prices(details))
+        reports.new_report(request, None, origin, strip_tokens_and_prices(details))
     }
 }
 

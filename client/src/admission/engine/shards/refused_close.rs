@@ -11,7 +11,7 @@ use super::share::make_sample_request;
 use crate::admission::engine::limits::SHARD_REPORTS_MAX;
 use crate::admission::engine::policy::Policy;
 use crate::admission::engine::reports::{LostUsage, Origin, find_first_row};
-use crate::{Amounts, CallError, Details, Failure, SentLabels, Unit, v1};
+use crate::{Amounts, CallError, Details, Failure, Unit, v1};
 
 impl Shards {
     /// Reports the usage that the ledger lacks. Returns false if that has to be tried again.
@@ -111,7 +111,6 @@ impl Shards {
             let key = format!("shard.{id}.{number}").parse().ok();
             let usage = reports.new_report(
                 request.clone().with_amounts(part),
-                SentLabels::NONE,
                 key,
                 Origin::MeasuredOverrun,
                 Details::NONE,

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use holdfast_ceiling::Permit;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::ledger::shard::ShardSubject;
 
@@ -11,20 +12,18 @@ use super::Shards;
 use super::close::encode_named_run;
 use super::journal::StoredRun;
 use crate::admission::engine::journal::JournalError;
-use crate::admission::engine::policy::NamedRequest;
 use crate::core::OperationEnd;
 use crate::core::wallet::{NamedRun, Run, RunRefusal};
 use crate::usage::Details;
-use crate::{Amounts, ReservationId, SentLabels, Tier, v1};
+use crate::{Amounts, ReservationId, Tier, v1};
 
 /// Holds amounts of a shard. If it is dropped before the request has started, the amounts return to the shard. If it is dropped
 /// later, the usage is unknown.
 pub struct ShardRun {
     shards: Arc<Shards>,
     run: Run,
-    request: NamedRequest,
-    /// The shard ignores labels. They are kept for the usage record, and for a report of usage beyond the held amounts.
-    labels: SentLabels,
+    /// The shard ignores its labels. They count in the usage record, and in a report of usage beyond the held amounts.
+    request: Request,
     subject: ShardSubject,
     /// The record that the journal has, or that is being written.
     record: StoredRun,
@@ -58,18 +57,12 @@ impl std::fmt::Debug for ShardRun {
 }
 
 impl ShardRun {
-    pub(super) fn new(
-        shards: Arc<Shards>,
-        run: Run,
-        request: NamedRequest,
-        labels: SentLabels,
-        subject: ShardSubject,
-    ) -> ShardRun {
+    pub(super) fn new(shards: Arc<Shards>, run: Run, request: Request, subject: ShardSubject) -> ShardRun {
         let held = request.amounts_asked();
         let record = StoredRun { amounts: Some(held.into()), has_ended: false, named: None };
         let stage = RunStage::Held;
         let row_id = shards.journal.runs.new_id();
-        ShardRun { shards, run, request, labels, subject, record, stage, row_id, started_at_ms: 0 }
+        ShardRun { shards, run, request, subject, record, stage, row_id, started_at_ms: 0 }
     }
 
     /// Gives its row the id that the caller has made.
@@ -83,12 +76,8 @@ impl ShardRun {
     }
 
     /// The request, with the amounts that the shard has granted.
-    pub fn request(&self) -> &NamedRequest {
+    pub fn request(&self) -> &Request {
         &self.request
-    }
-
-    pub fn labels(&self) -> &SentLabels {
-        &self.labels
     }
 
     /// [`Shards::set_aside`] for the subject of this request.
@@ -157,7 +146,7 @@ impl ShardRun {
         }
         let runs = &self.shards.journal.runs;
         let room = runs.take_permit(&self.request)?;
-        let row = runs.describe(self.row_id, &self.request, &self.labels, used, details);
+        let row = runs.describe(self.row_id, &self.request, used, details);
         let started_at_ms = self.started_at_ms.min(row.ended_at_ms);
         Some((room, v1::UsageRun { shard: self.shard().to_string(), started_at_ms, ..row }))
     }

@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_proto::convert::commands::encode_other_names;
 use holdfast_proto::convert::shards::{decode_amounts, decode_subject};
 use holdfast_proto::ledger::answer::Reason;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ShardId};
 use holdfast_proto::ledger::plan::Shape;
 
 use super::Shards;
 use super::claims::{Claim, Claims, ListedShard, Shortfall};
 use crate::admission::engine::limits::{SHARD_NOTICE_PAUSE_MS, SHARD_NOTICES_MAX};
-use crate::admission::engine::policy::{NamedRequest, Policy, is_for_everybody};
+use crate::admission::engine::policy::{Policy, is_for_everybody};
 use crate::core::keeper::{Ask, AskAnswer};
 use crate::core::wallet::{ShardState, ShardSubject};
 use crate::limits::SHARD_RETRY_MS;
@@ -233,8 +234,8 @@ fn make_rival_filter<'a>(lack: &Shortfall, policy: &'a Policy) -> impl Fn(&Shard
 
 /// A request that uses the limits from which a subject's shard is taken. The ledger's list of shards lacks the other names, so
 /// they are those of the counted name.
-pub(super) fn make_sample_request(subject: &ShardSubject, policy: &Policy) -> NamedRequest {
-    let mut request = NamedRequest::from(subject.request(Amounts::NONE));
+pub(super) fn make_sample_request(subject: &ShardSubject, policy: &Policy) -> Request {
+    let mut request = subject.request(Amounts::NONE);
     policy.add_other_names(&mut request);
     request
 }

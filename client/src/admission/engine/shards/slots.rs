@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use holdfast_proto::ledger::command::Request;
+
 use super::{Shards, find_emergency_settings};
 use crate::admission::engine::limits::{RESERVATIONS_KNOWN_MAX, SLOTS_UNSEEN_MS};
-use crate::admission::engine::policy::{NamedRequest, Policy};
+use crate::admission::engine::policy::Policy;
 use crate::core::wallet::NamedSubject;
 use crate::{Decided, Done, ReservationId, Unit, v1};
 
@@ -66,7 +68,7 @@ impl Slots {
 
 impl Shards {
     /// Counts the slots of a request that this gateway runs.
-    pub fn count_slots(self: &Arc<Self>, request: &NamedRequest, policy: &Policy) -> Option<SlotsInUse> {
+    pub fn count_slots(self: &Arc<Self>, request: &Request, policy: &Policy) -> Option<SlotsInUse> {
         let (subject, slots) = find_limited_slots(request, policy)?;
         let now_ms = self.clock.now_ms();
         let mut state = self.lock_state();
@@ -76,7 +78,7 @@ impl Shards {
     }
 
     /// As [`Shards::record_admission`], for a reservation that its caller ends. Counts its slots until [`Shards::record_answer`] tells its end.
-    pub fn record_reservation(&self, request: &NamedRequest, decided: &Decided, policy: &Policy) {
+    pub fn record_reservation(&self, request: &Request, decided: &Decided, policy: &Policy) {
         self.record_admission(request, policy);
         let Done::Receipt(receipt) = &decided.done else { return };
         let Some((subject, slots)) = find_limited_slots(request, policy) else { return };
@@ -117,7 +119,7 @@ impl Drop for SlotsInUse {
 
 /// The subject and the slots of a request that may use a shard. `None` also if the plan does not limit its slots: then a generous
 /// shard takes nothing from anybody.
-fn find_limited_slots(request: &NamedRequest, policy: &Policy) -> Option<(NamedSubject, u64)> {
+fn find_limited_slots(request: &Request, policy: &Policy) -> Option<(NamedSubject, u64)> {
     let emergency = find_emergency_settings(request, policy)?;
     let slots = request.amounts_asked().get(Unit::Slots).filter(|slots| *slots > 0)?;
     let mut limits = policy.limits_for(request);

@@ -7,8 +7,7 @@ use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 
 use super::{Shards, ShardsState};
-use crate::Amounts;
-use crate::admission::engine::policy::{NamedRequest, Policy};
+use crate::admission::engine::policy::Policy;
 use crate::core::wallet::NamedSubject;
 
 /// The subject and the balances of each open shard.
@@ -34,13 +33,12 @@ impl ShardSources {
 
 /// The balances that a new shard would be taken from.
 fn list_balances(named: &NamedSubject, policy: &Policy) -> BTreeSet<LineageKey> {
-    let request =
-        NamedRequest { plain: named.subject.request(Amounts::NONE), other_names: named.other_names.clone() };
+    let request = named.to_request();
     let Some(route) = policy.route_for(&request) else { return BTreeSet::new() };
     let limits = policy.plan().limits.iter().filter(|limit| {
         policy.is_source_of_shards(limit)
             && !limit.is_upstream_limit()
-            && limit.applies_to_named(&request, &request.other_names)
+            && limit.applies_to(&request)
             && policy.may_limit_apply(limit, &request)
     });
     limits.map(|limit| LineageKey::of(limit, &request, &route.name, Lane::Enforced)).collect()

@@ -68,9 +68,19 @@ async fn issue(shards: &Shards, id: ShardId) {
 fn shard_run(shards: &Arc<Shards>, run: Run, amounts: Amounts) -> ShardRun {
     let subject = subject(run.id.shard.0);
     let (tenant, route, minimum) = (subject.tenant.clone(), subject.route.clone(), Amounts::NONE);
-    let request =
-        Request { tenant, user: None, route, model: None, region: None, amounts, minimum, hold_ttl_ms: None };
-    ShardRun::new(Arc::clone(shards), run, request.into(), crate::SentLabels::NONE, subject)
+    let request = Request {
+        tenant,
+        user: None,
+        route,
+        model: None,
+        region: None,
+        other_names: Default::default(),
+        labels: Default::default(),
+        amounts,
+        minimum,
+        hold_ttl_ms: None,
+    };
+    ShardRun::new(Arc::clone(shards), run, request, subject)
 }
 
 /// Admits a request and brings it to a random state. Returns it if it is still running.

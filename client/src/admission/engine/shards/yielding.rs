@@ -2,18 +2,19 @@
 //! possible outage, and ordinary requests cannot use that part. These requests have priority over the shard.
 
 use holdfast_proto::ledger::answer::Reason;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Emergency, Limit, Shape};
 use holdfast_proto::ledger::shard::is_over_shared;
 use holdfast_proto::v1::QuotaLine;
 
 use super::{Shards, ShardsState, find_emergency_settings};
-use crate::admission::engine::policy::{ApplicableLimit, NamedRequest, Policy, is_for_everybody};
+use crate::admission::engine::policy::{ApplicableLimit, Policy, is_for_everybody};
 use crate::core::keeper::Place;
 use crate::{Amounts, Rejection};
 
 impl Shards {
     /// Notes that a limit refused a request. Where a total or a cap is used up, no shard may hold any of it.
-    pub(crate) fn yield_to_refusal(&self, request: &NamedRequest, rejection: &Rejection, policy: &Policy) {
+    pub(crate) fn yield_to_refusal(&self, request: &Request, rejection: &Rejection, policy: &Policy) {
         let Some(limit) = policy.limit(&rejection.limit) else { return };
         // Yield only if returned capacity could help. Otherwise one request that is too large anyway would take away
         // the shards of all tenants.
@@ -28,7 +29,7 @@ impl Shards {
     }
 
     /// Gives up the shards that hold too much of what is left of a request's budgets. The next round asks for smaller ones.
-    pub(crate) fn yield_to_budgets(&self, request: &NamedRequest, quota: &[QuotaLine], policy: &Policy) {
+    pub(crate) fn yield_to_budgets(&self, request: &Request, quota: &[QuotaLine], policy: &Policy) {
         let emergencies = || policy.plan().routes.iter().filter_map(|route| route.emergency.as_ref());
         let is_tight =
             |row: &QuotaLine| row.in_shards > 0 && emergencies().any(|terms| exceeds_share(row, terms));
@@ -42,7 +43,7 @@ impl Shards {
         }
     }
 
-    fn give_up_shards(&self, limit: &Limit, row: &QuotaLine, request: &NamedRequest, policy: &Policy) {
+    fn give_up_shards(&self, limit: &Limit, row: &QuotaLine, request: &Request, policy: &Policy) {
         let balance = find_balance(limit, request);
         let now_ms = self.clock.now_ms();
         let mut state = self.lock_state();
@@ -50,10 +51,10 @@ impl Shards {
         for shard in wallet.shards(now_ms).filter(|shard| shard.terms.subject.tenant == request.tenant) {
             let subject = &shard.terms.subject;
             let other_names = wallet.other_names(shard.terms.id).clone();
-            let shard_request = NamedRequest { plain: subject.request(Amounts::NONE), other_names };
+            let shard_request = Request { other_names, ..subject.request(Amounts::NONE) };
             if shard.terms.allocated.get(limit.unit).is_some()
                 && balance.contains(subject)
-                && limit.matches.matches_named(&shard_request, &shard_request.other_names)
+                && limit.matches.matches(&shard_request)
                 && find_emergency_settings(&shard_request, policy)
                     .is_some_and(|terms| exceeds_share(row, terms))
             {
@@ -83,7 +84,7 @@ fn exceeds_share(row: &QuotaLine, terms: &Emergency) -> bool {
 }
 
 /// The subjects that share a request's balance of a limit.
-fn find_balance(limit: &Limit, request: &NamedRequest) -> Place {
+fn find_balance(limit: &Limit, request: &Request) -> Place {
     Place {
         // The gateway does not know who else is in a group. Other groups must keep their shards.
         tenant: (!is_for_everybody(limit)).then(|| request.tenant.clone()),

@@ -429,23 +429,23 @@ impl StandingChecker<'_> {
         let tenant = self.tenant.clone();
         let user = identity.user.clone();
         let region = self.call.api.config.region.parse().ok();
+        let named = self.with_required(&identity.labels.named, LabelSource::Caller);
         let request = Request {
             tenant,
             user,
             route,
             model,
             region,
+            other_names: Default::default(),
+            labels: SentLabels { named, ..identity.labels.clone() },
             amounts,
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         };
-        let named = self.with_required(&identity.labels.named, LabelSource::Caller);
-        let labels = SentLabels { named, ..identity.labels.clone() };
         let trial = Trial {
             client: &self.call.client,
             policy: self.policy,
             knowledge: self.call.api.share_knowledge(),
-            labels,
             prompt_tokens,
             is_thorough: false,
         };

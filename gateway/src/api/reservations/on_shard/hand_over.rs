@@ -80,14 +80,9 @@ async fn move_to_ledger(
 ) -> Result<(), CallError> {
     let id = reservation.id();
     let request = reservation.request().clone();
-    let original = Arc::new((request.clone(), reservation.labels().clone()));
-    let reserve = Reserve { id, attempt: 0, request: request.plain, request_digest: [0; 32], key: None };
-    let receipt = match client
-        .with_labels(reservation.labels().clone())
-        .with_other_names(&request.other_names)
-        .reserve_by_id(reserve, reservation.operation())
-        .await
-    {
+    let original = Arc::new(request.clone());
+    let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key: None };
+    let receipt = match client.reserve_by_id(reserve, reservation.operation()).await {
         Ok(Decided { done: Done::Receipt(receipt), .. }) => receipt,
         Ok(_) => return Ok(()),
         Err(error) => return ignore_refusal(error),
@@ -119,8 +114,7 @@ async fn close_in_ledger(client: &Client, reservation: &ShardReservation) -> Res
     };
     // The id may be in use for another request, which must not change.
     if in_ledger.as_ref().is_some_and(|in_ledger| {
-        !has_digest(reservation.request(), reservation.labels(), in_ledger.request_digest)
-            || !in_ledger.state.is_open()
+        !has_digest(reservation.request(), in_ledger.request_digest) || !in_ledger.state.is_open()
     }) {
         return Ok(());
     }

@@ -13,9 +13,10 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use holdfast_ceiling::{Ceiling, Ceilings, Permit};
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::shards::ShardRun;
-use holdfast_client::{ReservationId, SentLabels, TenantId};
+use holdfast_client::{ReservationId, TenantId};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
 use holdfast_proto::ledger::limits::ID_AHEAD_MS;
 use parking_lot::{Mutex, MutexGuard};
@@ -63,8 +64,7 @@ impl ShardReservations {
 /// A reserve that this gateway may have to decide without the ledger.
 pub(super) struct ReserveRequest {
     pub(super) id: ReservationId,
-    pub(super) request: NamedRequest,
-    pub(super) labels: SentLabels,
+    pub(super) request: Request,
     pub(super) key: Option<IdempotencyKey>,
     /// Set if the reservation is started in the same step.
     pub(super) operation: Option<OperationId>,
@@ -184,7 +184,7 @@ impl Call {
         mut reservation: OwnedMutexGuard<ShardReservation>,
         reserve: &ReserveRequest,
     ) -> Result<Response, ErrorAnswer> {
-        if !has_digest(&reserve.request, &reserve.labels, reservation.digest()) {
+        if !has_digest(&reserve.request, reservation.digest()) {
             return Err(id_in_use());
         }
         // If the ids differ, the reservation was found by its key. It belongs to an earlier request, so this request

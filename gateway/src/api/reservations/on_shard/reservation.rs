@@ -5,7 +5,7 @@ use axum::Json;
 use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::reports::{Origin, Reports, Unheld};
 use holdfast_client::admission::engine::shards::{ShardRun, ShardStartError};
 use holdfast_client::core::OperationEnd;
@@ -13,10 +13,11 @@ use holdfast_client::core::wallet::{NamedRun, RunRefusal, used_amounts};
 use holdfast_client::limits::SHARD_HOLD_MS;
 use holdfast_client::usage::Details;
 use holdfast_client::{
-    Amounts, CallError, ErrorReason, Failure, FieldError, Labels, ReservationId, SentLabels, State, Tier, v1,
+    Amounts, CallError, ErrorReason, Failure, FieldError, Labels, ReservationId, State, Tier, v1,
 };
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::answer::Refusal;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId, ShardId};
 use holdfast_proto::ledger::plan::{Route, Wording};
 use holdfast_proto::ledger::record::Subject;
@@ -29,8 +30,7 @@ use crate::limits::REPLAY_TTL;
 /// A reservation that an emergency shard has admitted.
 pub(crate) struct ShardReservation {
     id: ReservationId,
-    request: NamedRequest,
-    labels: SentLabels,
+    request: Request,
     /// The labels in its receipt.
     counted: Labels,
     key: Option<IdempotencyKey>,
@@ -69,16 +69,15 @@ impl ShardReservation {
         route: &Route,
         now_ms: u64,
     ) -> ShardReservation {
-        let ReserveRequest { id, request, labels, key, .. } = reserve;
+        let ReserveRequest { id, request, key, .. } = reserve;
         let hold_ms = request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms).min(SHARD_HOLD_MS);
         let tenant = request.tenant.clone();
         let user = request.user.clone();
         ShardReservation {
             id: *id,
             request: request.clone(),
-            labels: labels.clone(),
             wording: policy.plan().wording.clone(),
-            counted: policy.plan().accept_labels(labels).unwrap_or_default(),
+            counted: policy.plan().accept_labels(&request.labels).unwrap_or_default(),
             key: key.clone(),
             subject: Subject { tenant, user, route: route.name.clone() },
             shard: run.shard(),
@@ -104,12 +103,8 @@ impl ShardReservation {
         self.id
     }
 
-    pub(crate) fn request(&self) -> &NamedRequest {
+    pub(crate) fn request(&self) -> &Request {
         &self.request
-    }
-
-    pub(super) fn labels(&self) -> &SentLabels {
-        &self.labels
     }
 
     pub(crate) fn subject(&self) -> &Subject {
@@ -117,7 +112,7 @@ impl ShardReservation {
     }
 
     pub(super) fn digest(&self) -> [u8; 32] {
-        self.labels.named.digest_with(self.request.digest())
+        self.request.digest_with_labels()
     }
 
     pub(super) fn state(&self) -> State {
@@ -222,7 +217,7 @@ impl ShardReservation {
             return Err(convert_refusal(Refusal::WrongState { state }));
         };
         if let Some(unheld) = unheld {
-            let kept = reports.enqueue_unheld(&self.request, &self.labels, unheld).await;
+            let kept = reports.enqueue_unheld(&self.request, unheld).await;
             kept.map_err(|full| CallError::Unavailable(full.into()))?;
         }
         // Usage beyond the reserved amounts (the *overrun*) goes to the ledger as a separate report.

@@ -97,7 +97,7 @@ fn check_allowed(
     upstream: &Upstream,
     context: &AdmissionContext<'_>,
 ) -> Result<(), ErrorAnswer> {
-    let allowed = context.policy.allowed_models(context.request, context.labels);
+    let allowed = context.policy.allowed_models(context.request);
     for name in &lines.named {
         let Some(list) = allowed.find_refusing_list(name, upstream.config.model_for(name)) else { continue };
         // The upload of a file has replaced aliases with the provider's names. So there a model is also allowed if one

@@ -16,8 +16,9 @@ use std::sync::Arc;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
-use holdfast_client::{SentLabels, TenantId};
+use holdfast_client::TenantId;
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;
 
 use self::lines::Lines;
@@ -62,8 +63,7 @@ enum Action {
 pub(crate) struct AdmissionContext<'a> {
     pub(crate) store: &'a Arc<Store>,
     pub(crate) policy: &'a Arc<Policy>,
-    pub(crate) labels: &'a SentLabels,
-    pub(crate) request: &'a mut NamedRequest,
+    pub(crate) request: &'a mut Request,
     /// `None` if no limit counts money.
     pub(crate) price: &'a mut Option<Arc<Price>>,
     /// Set if the request must go to other upstreams than those of its path.

@@ -210,6 +210,7 @@ impl Ledger {
                     boot: self.hash_secret(shard.holder),
                 },
                 subject: make_subject(),
+                other_names: Default::default(),
                 amounts: to_amounts(tokens),
                 minimum: Amounts::NONE,
                 ttl_ms: None,

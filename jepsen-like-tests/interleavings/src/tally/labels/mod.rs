@@ -42,7 +42,7 @@ impl Tally {
     pub(super) fn subject_of(&self, request: &Request) -> Option<Subject> {
         let subject = self.subject_with(request, &self.sent)?;
         // Worlds send at most one other name.
-        match self.options.other_names.iter().next() {
+        match request.other_names.iter().next() {
             Some(name) => subject.with_text(Dimension::OtherName, name.as_str()),
             None => Some(subject),
         }

@@ -9,7 +9,7 @@ mod reports;
 mod reversals;
 
 use holdfast_ledger::answer::{Answer, Reason, Refusal};
-use holdfast_ledger::command::{Command, Reserve, Sender};
+use holdfast_ledger::command::{Command, Request, Reserve, Sender};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Book, ReservationId};
 
@@ -140,14 +140,13 @@ impl Tally {
     /// Previews the smallest request of a subject. Returns the ledger's refusal as text if the tally sees no reason for
     /// it.
     fn find_wrong_refusal(&self, book: &Book, subject: &Subject) -> Option<String> {
-        let request = subject.request()?;
-        let sent = subject.sent_labels();
-        let subject = &self.subject_with(&request, &sent)?;
+        let request = Request { labels: subject.sent_labels(), ..subject.request()? };
+        let subject = &self.subject_with(&request, &request.labels)?;
         // No world uses this id.
         let id = ReservationId::from_parts(self.clock_ms, 0);
         let request_digest = request.digest();
         let reserve = Reserve { id, attempt: 1, key: None, request, request_digest };
-        let rejection = book.preview_with(&reserve, &sent, self.clock_ms)?.rejection()?.clone();
+        let rejection = book.preview(&reserve, self.clock_ms)?.rejection()?.clone();
         let is_named = |(index, _): &(_, Reason)| self.lineages.at(*index).limit == rejection.limit.as_str();
         let has_reason = match self.decide(&reserve, subject, Lane::Enforced, reserve.request.amounts_asked())
         {

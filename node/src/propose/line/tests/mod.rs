@@ -139,6 +139,8 @@ impl Leader {
             route: "chat".parse().unwrap(),
             model: caller.model.map(|model| model.parse().unwrap()),
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE.with(Unit::Tokens, caller.tokens),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,

@@ -14,7 +14,6 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
 use holdfast_ceiling::{Ceiling, Ceilings, Permit};
-use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::answer::{Reason, Rejection};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName, TenantId, UserId};
@@ -111,34 +110,28 @@ impl Traffic {
     }
 
     /// Counts a request that a limit or a freeze has refused.
-    pub fn count_refusal(&self, request: &Request, labels: &SentLabels, rejection: &Rejection) {
+    pub fn count_refusal(&self, request: &Request, rejection: &Rejection) {
         let limit = (rejection.reason != Reason::Frozen).then(|| rejection.limit.clone());
-        self.add_refusal(request, labels, RowKind::Refused(limit, rejection.reason));
+        self.add_refusal(request, RowKind::Refused(limit, rejection.reason));
     }
 
     /// Counts a request that was refused because its model has no price.
-    pub fn count_unpriced(&self, request: &Request, labels: &SentLabels) {
-        self.add_refusal(request, labels, RowKind::Unpriced(request.model.clone()));
+    pub fn count_unpriced(&self, request: &Request) {
+        self.add_refusal(request, RowKind::Unpriced(request.model.clone()));
     }
 
     /// Counts a request that a full ceiling has refused.
-    pub(crate) fn count_at_ceiling(&self, request: &Request, labels: &SentLabels, ceiling: &str) {
+    pub(crate) fn count_at_ceiling(&self, request: &Request, ceiling: &str) {
         if let Ok(ceiling) = LimitId::of_rejection(ceiling) {
-            self.add_refusal(request, labels, RowKind::AtCeiling(ceiling));
+            self.add_refusal(request, RowKind::AtCeiling(ceiling));
         }
     }
 
     /// Counts a request about which the ledger did not decide.
-    pub(crate) fn count_in_outage(
-        &self,
-        request: &Request,
-        labels: &SentLabels,
-        result: OutageResult,
-        breaker: &LedgerBreaker,
-    ) {
+    pub(crate) fn count_in_outage(&self, request: &Request, result: OutageResult, breaker: &LedgerBreaker) {
         self.outages.count(result, breaker);
         if let OutageResult::Refused = result {
-            self.count_at_ceiling(request, labels, OUTAGE);
+            self.count_at_ceiling(request, OUTAGE);
         }
     }
 
@@ -146,10 +139,10 @@ impl Traffic {
         self.outages.count(result, breaker);
     }
 
-    fn add_refusal(&self, request: &Request, labels: &SentLabels, kind: RowKind) {
+    fn add_refusal(&self, request: &Request, kind: RowKind) {
         let mut row = Row::new(&request.tenant, kind);
         row.user = request.user.clone();
-        row.key = labels.of_credential.get(KEY).map(str::to_owned);
+        row.key = request.labels.of_credential.get(KEY).map(str::to_owned);
         let has_caller = row.user.is_some() || row.key.is_some();
         let shows_model = has_caller && matches!(row.kind, RowKind::Refused(..));
         row.model = if shows_model { request.model.clone() } else { None };
@@ -251,6 +244,8 @@ mod tests {
             route: "r".parse().unwrap(),
             model: None,
             region: None,
+            other_names: Default::default(),
+            labels: Default::default(),
             amounts: Amounts::NONE,
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
@@ -270,14 +265,14 @@ mod tests {
     }
 
     fn refuse_model(traffic: &Traffic, name: &str, model: &str) {
-        traffic.count_unpriced(&Request { model: model.parse().ok(), ..request(name) }, &SentLabels::NONE);
+        traffic.count_unpriced(&Request { model: model.parse().ok(), ..request(name) });
     }
 
     #[test]
     fn equal_requests_have_one_row() {
         let traffic = Traffic::default();
         for reason in [Reason::NeverFits, Reason::NeverFits, Reason::Frozen, Reason::NeverFits] {
-            traffic.count_refusal(&request("acme"), &SentLabels::NONE, &rejection(reason));
+            traffic.count_refusal(&request("acme"), &rejection(reason));
         }
         let mut refused = traffic.take(10).named;
         refused.sort_by(|one, other| one.reason.cmp(&other.reason));
@@ -316,7 +311,7 @@ mod tests {
         let traffic = Traffic::new(&Ceilings::new(10));
         let refuse = |name: &str, user: u32| {
             let request = Request { user: format!("u{user}").parse().ok(), ..request(name) };
-            traffic.count_refusal(&request, &SentLabels::NONE, &rejection(Reason::Spent));
+            traffic.count_refusal(&request, &rejection(Reason::Spent));
         };
         for user in 0..10_000 {
             refuse("loud", user);
@@ -338,7 +333,7 @@ mod tests {
             for _ in 0..40_000 {
                 let who = format!("t{}", random.random_range(0..10_000_u32));
                 if random.random_range(0..4_u32) == 0 {
-                    traffic.count_refusal(&request(&who), &SentLabels::NONE, &rejection(Reason::Spent));
+                    traffic.count_refusal(&request(&who), &rejection(Reason::Spent));
                 } else {
                     refuse_model(&traffic, &who, &format!("m{}", random.random_range(0..5_000_u32)));
                 }

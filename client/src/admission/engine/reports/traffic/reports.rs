@@ -119,12 +119,12 @@ mod tests {
 
     use super::super::tests::request;
     use super::*;
-    use crate::{ErrorReason, Failure, SentLabels, Unknown};
+    use crate::{ErrorReason, Failure, Unknown};
 
     fn counted(requests: u64) -> Traffic {
         let traffic = Traffic::default();
         for _ in 0..requests {
-            traffic.count_unpriced(&request("acme"), &SentLabels::NONE);
+            traffic.count_unpriced(&request("acme"));
         }
         traffic
     }
@@ -143,7 +143,7 @@ mod tests {
         let traffic = counted(3);
         let first = reports.next(&traffic).unwrap();
         assert_eq!((first.sequence, requests(&first)), (1, 3));
-        traffic.count_unpriced(&request("beta"), &SentLabels::NONE);
+        traffic.count_unpriced(&request("beta"));
         assert!(!reports.handle_answer(Err(lost())));
         assert_eq!(reports.next(&traffic).unwrap(), first);
         assert!(reports.handle_answer(Ok(())));
