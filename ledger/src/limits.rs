@@ -103,7 +103,7 @@ pub const EVENTS_KEPT_MS: u64 = 7 * 24 * 3_600_000;
 pub const EVENTS_KEPT_MS_MIN: u64 = 60_000;
 
 /// Most statements of single users that the book keeps. At 400 bytes each this is 6 MiB. The oldest ones are added up by tenant,
-/// and the history index has them. Before [`crate::rules::BOUNDED_WORK`]: most statements of all archived accounts.
+/// and the history index has them. Before `rules::BOUNDED_WORK`: most statements of all archived accounts.
 pub const STATEMENTS_KEPT_MAX: usize = 16_384;
 
 /// Most statements in all: four months of 100 000 tenants with two totals. At 500 bytes each this is 500 MiB.
@@ -174,7 +174,7 @@ pub const BOOST_MS_MAX: u64 = DURATION_MS_MAX;
 /// all lineages to later plans, and drops the oldest plans.
 pub const PLANS_KEPT_MAX: usize = 64;
 
-/// The number of newest plans that stay when the others are dropped. Since [`crate::rules::BOUNDED_WORK`], [`PLANS_KEPT_MAX`] stay.
+/// The number of newest plans that stay when the others are dropped. Since `rules::BOUNDED_WORK`, [`PLANS_KEPT_MAX`] stay.
 pub const PLANS_KEPT_MIN: usize = PLANS_KEPT_MAX / 2;
 
 /// Most plans that are kept only for lineages that have to catch up. The book then refuses new ones. At 1 MiB for the largest
@@ -414,7 +414,7 @@ pub const RESERVATIONS_OPEN_MAX: usize = 4_000_000;
 /// window it is enough for 70 000 reservations a second, for ever.
 pub const RESERVATIONS_KEPT_MAX: usize = 64_000_000;
 
-/// The same before [`crate::rules::BOUNDED_WORK`].
+/// The same before `rules::BOUNDED_WORK`.
 pub const RESERVATIONS_KEPT_MAX_EARLIER: usize = 16_000_000;
 
 /// Most accounts of the enforced lane. The book then refuses to open new ones.
