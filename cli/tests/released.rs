@@ -26,7 +26,7 @@ fn releases() -> impl Iterator<Item = &'static str> {
 
 /// The releases whose data `scripts/record/data` has recorded. [`company`] has that of the others.
 fn scripted_releases() -> impl Iterator<Item = &'static str> {
-    releases().filter(|release| company::RELEASES.iter().all(|(other, _)| other != release))
+    releases().filter(|release| !company::RELEASES.contains(release))
 }
 
 fn recorded(release: &str) -> PathBuf {

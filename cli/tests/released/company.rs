@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::Path;
 
+use holdfast_ledger::rules::RULES_FLOOR;
 use serde_json::Value;
 
 use super::{expected, restored, still_says, unpacked};
 use crate::common::node::eventually;
 use crate::common::{Answer, Dev};
 
-/// The releases that have such data, each with its rules version.
-pub const RELEASES: [(&str, u32); 4] = [("0.3.0", 10), ("0.4.0", 11), ("0.5.0", 12), ("0.6.0", 13)];
+/// The releases that have such data. Their rules are below the floor.
+pub const RELEASES: [&str; 4] = ["0.3.0", "0.4.0", "0.5.0", "0.6.0"];
 
 /// Where the recorded webhook sends its events.
 const WEBHOOK: &str = "127.0.0.1:24599";
@@ -25,7 +26,7 @@ fn for_life(quota: &Value) -> Value {
 }
 
 /// Checks what the data and its backup both have. `ask` runs a command against the cluster.
-fn has_the_recorded_company(folder: &Path, rules_version: u32, ask: impl Fn(&[&str]) -> Answer) {
+fn has_the_recorded_company(folder: &Path, ask: impl Fn(&[&str]) -> Answer) {
     let said = |name: &str| expected(folder, name);
     let same = |now: &Value, earlier: &Value| assert!(still_says(now, earlier), "{now}\n{earlier}");
     same(&ask(&["tenant", "list"]).document(), &said("tenants"));
@@ -75,7 +76,7 @@ fn has_the_recorded_company(folder: &Path, rules_version: u32, ask: impl Fn(&[&s
     let started = said("ids")["started"].as_str().unwrap().to_owned();
     let settle = ["settle", &started, "--operation", "op-2", "--actual", "tokens=100"];
     assert_eq!(ask(&settle).document()["state"], "SETTLED");
-    assert_eq!(ask(&["upgrade", "status"]).document()["rules_version"], rules_version);
+    assert_eq!(ask(&["upgrade", "status"]).document()["rules_version"], RULES_FLOOR);
     is_consistent(&ask);
 }
 
@@ -92,17 +93,17 @@ fn the_data_and_the_backup_of_a_company_open_whole() {
         TcpListener::bind(WEBHOOK).map_err(|error| error.to_string())
     });
     // One after the other, since they have the same ports.
-    for (release, rules_version) in RELEASES {
+    for release in RELEASES {
         println!("release {release}");
-        opens_whole(release, rules_version);
+        opens_whole(release);
     }
 }
 
-fn opens_whole(release: &str, rules_version: u32) {
+fn opens_whole(release: &str) {
     let folder = unpacked(release, "company.tar.gz");
     let folder = folder.path();
     let dev = Dev::start_with(&folder.join("data"), &["--plan", folder.join("plan.yaml").to_str().unwrap()]);
-    has_the_recorded_company(folder, rules_version, |args| dev.ask(args));
+    has_the_recorded_company(folder, |args| dev.ask(args));
     // A restore skips numbers of events, and moves the cursor with them.
     let cursor = |list: Value| list["webhooks"][0]["cursor"].as_u64().unwrap();
     assert_eq!(
@@ -116,5 +117,5 @@ fn opens_whole(release: &str, rules_version: u32) {
     assert_eq!(dev.stop(), Some(0));
 
     let (node, _ports) = restored(folder, folder.join("with-usage.backup").to_str().unwrap());
-    has_the_recorded_company(folder, rules_version, |args| node.ask(args));
+    has_the_recorded_company(folder, |args| node.ask(args));
 }

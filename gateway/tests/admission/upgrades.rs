@@ -46,16 +46,18 @@ async fn charges_in_an_old_journal_are_booked_once() {
     let (journal, _) = Journal::open(&folder, None).unwrap();
     // 7 tokens of acme, as release 0.9.0 has stored them.
     let charge = b"\x12\x0e\x0a\x06tokens\x12\x04acme\x22\x02\x18\x07";
-    let spaces = [Space(5), Space(6)];
-    for space in spaces {
-        journal.put(space, &1_u64.to_be_bytes(), charge.to_vec()).await.unwrap();
+    let places = [(Space(5), 1_u64), (Space(6), 1), (Space(6), 2)];
+    for (space, key) in places {
+        journal.put(space, &key.to_be_bytes(), charge.to_vec()).await.unwrap();
     }
     journal.close().await;
     drop(journal);
 
     let gateway = world.gateway("a", |_| {}).await;
-    eventually("both are booked", async || (world.used("acme", "tokens").await == 14).then_some(())).await;
+    eventually("all are booked", async || (world.used("acme", "tokens").await == 21).then_some(())).await;
     gateway.stop().await;
     let (_, left) = Journal::open(&folder, None).unwrap();
-    assert!(left.iter().all(|entry| !spaces.contains(&entry.space)));
+    // The stop may have come before the answer to the last charge. That one then stays, with its id.
+    let charges = left.iter().filter(|entry| places.iter().any(|(space, _)| *space == entry.space));
+    assert!(charges.count() <= 1);
 }
