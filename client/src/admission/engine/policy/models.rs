@@ -136,7 +136,7 @@ impl Policy {
             return self;
         }
         let model_settings = Arc::clone(settings);
-        Arc::new(Policy { model_settings, known_models: empty_cache(), ..Arc::unwrap_or_clone(self) })
+        Arc::new(Policy { model_settings, known_models: empty_cache(), ..Policy::clone(&self) })
     }
 
     /// What the gateway's configuration says about models.

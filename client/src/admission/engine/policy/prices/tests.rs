@@ -334,3 +334,16 @@ allowed_models: { few: { match: { tenant: acme }, models: [llama3, gpt-4o] } }";
     settings.add_alias("gpt-4o", "gpt-4o-mini", vec!["gpt-4o-mini".to_owned()]);
     assert!(!is_allowed(&policy.with_model_settings(&Arc::new(settings)), "gpt-4o-2024-08-06"));
 }
+
+#[test]
+fn a_new_alias_applies_although_a_later_price_has_begun() {
+    let policy = Arc::new(Policy::from_plan_text(
+        "schema: admissionBudget.v1\ncurrency: USD\nroutes: [{ name: all }]\nlimits: {}
+prices: { models: { big: { input: 1, output: 1, from: { 1970-01-02: { input: 2 } } } } }",
+    ));
+    let now_ms = 1_800_000_000_000;
+    assert_eq!(Arc::clone(&policy).at(now_ms).models_behind("smart"), ["smart"]);
+    let mut settings = ModelSettings::default();
+    settings.add_alias("smart", "big", vec!["big".to_owned()]);
+    assert_eq!(policy.with_model_settings(&Arc::new(settings)).at(now_ms).models_behind("smart"), ["big"]);
+}
