@@ -101,12 +101,14 @@ async fn a_burst_of_linked_prompts_exceeds_its_budget_by_at_most_one() {
     let by_url = json!([{"role": "user", "content": [{"type": "input_file", "file_url": "https://files.internal/a.pdf"}]}]);
     let document =
         json!({"type": "document", "source": {"type": "url", "url": "https://files.internal/a.pdf"}});
-    let picture = json!({"type": "image_url", "image_url": {"url": "https://files.internal/a.PDF?signed=1"}});
+    let as_picture = |path: &str| {
+        let picture =
+            json!({"type": "image_url", "image_url": {"url": format!("https://files.internal/{path}")}});
+        json!({"messages": [{"role": "user", "content": [picture]}], "max_tokens": 100})
+    };
     for (path, mut body) in [
-        (
-            "/v1/chat/completions",
-            json!({"messages": [{"role": "user", "content": [picture]}], "max_tokens": 100}),
-        ),
+        (CHAT, as_picture("a.PDF?signed=1")),
+        (CHAT, as_picture("download/7")),
         (RESPONSES, json!({"input": by_url, "max_output_tokens": 100})),
         ("/v1/messages", json!({"messages": [{"role": "user", "content": [document]}], "max_tokens": 100})),
     ] {
