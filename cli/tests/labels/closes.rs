@@ -154,3 +154,36 @@ fn a_balance_refuses_only_if_all_of_its_requests_are_frozen() {
         assert_eq!((&balance["frozen"], &balance["refuses"]), (&json!(true), &refuses), "{freeze}");
     }
 }
+
+#[test]
+fn a_balance_refuses_if_all_that_its_limit_matches_is_frozen() {
+    let limit = |id, matches| {
+        format!(
+            "  {id}: {{ scope: tenant, match: {matches}, unit: requests, period: {{ limit: 9, every: year }} }}\n"
+        )
+    };
+    let limits = [("a", "{ model: large }"), ("b", "{ model: 'large*' }"), ("c", "{ route: 'ch*' }")];
+    let plan = super::plan_with(&limits.map(|(id, matches)| limit(id, matches)).concat());
+    let company = Company::start(&plan.replace("routes:\n", "routes:\n  - { name: new }\n"));
+    for (freeze, expected) in [("'*' --model large", vec!["a"]), ("chat", vec!["a", "c"])] {
+        company.run(&format!("route freeze {freeze} --tenant lab --reason r"));
+        let quota = company.json("quota lab");
+        let stopped = quota["limits"].as_array().unwrap().iter().filter(|row| row["refuses"] == "frozen");
+        assert_eq!(Vec::from_iter(stopped.map(|row| row["id"].as_str().unwrap())), expected, "{quota}");
+    }
+}
+
+#[test]
+fn a_new_key_that_will_be_refused_says_why() {
+    let plan = PLAN.replace("from: tenant", "from: tenant, required: true");
+    let company = Company::start(&plan.replace("from: credential", "from: credential, required: true"));
+    for (command, why) in [
+        ("create a --tenant lab", "it lacks the label project"),
+        ("create b --tenant new --with project=p", "its tenant lacks the label department"),
+        ("create c --tenant lab --with project=p --budget key-total=0", "nothing is left of key-total"),
+        ("rotate c --without project", "it lacks the label project"),
+    ] {
+        has(&company.run(&format!("key {command}")).stderr, why);
+    }
+    assert!(!company.run("key rotate a --with project=p").stderr.contains("refused"));
+}

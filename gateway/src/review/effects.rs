@@ -6,6 +6,8 @@ use std::sync::Arc;
 use holdfast_client::admission::engine::policy::{Policy, list_freeze_scopes};
 use holdfast_client::{Amounts, Client, v1};
 use holdfast_proto::ErrorReason;
+use holdfast_proto::convert::labels::decode_labels;
+use holdfast_proto::figures::Blockage;
 use holdfast_proto::json::words::argument;
 use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::command::Request;
@@ -100,7 +102,7 @@ async fn warn_of_frozen_key(client: &Client, labels: &Labels) -> Option<String> 
 }
 
 /// A warning if a key that has just been made does not work.
-pub async fn warn_of_stopped_key(client: &Client, id: &CredentialId) -> Option<String> {
+pub async fn warn_of_stopped_key(client: &Client, plan: Option<&Plan>, id: &CredentialId) -> Option<String> {
     let key = match client.credential(id.as_str()).await {
         Ok(key) => key,
         Err(error) => return Some(format!("it is not known whether a freeze stops this key: {error}")),
@@ -108,7 +110,11 @@ pub async fn warn_of_stopped_key(client: &Client, id: &CredentialId) -> Option<S
     if !key.stopped.is_empty() {
         return Some(format!("this key does not work: {}", key.stopped));
     }
-    let freeze = key.freeze?;
+    let Some(freeze) = &key.freeze else {
+        let why =
+            find_missing_label(client, plan?, &key).await.or(find_empty_budget(client, plan?, &key).await)?;
+        return Some(format!("requests with this key are refused, because {why}"));
+    };
     let why = match freeze.kind() {
         v1::FreezeKind::Close => "its tenant is closed",
         v1::FreezeKind::Person => "its user is frozen or removed",
@@ -120,6 +126,43 @@ pub async fn warn_of_stopped_key(client: &Client, id: &CredentialId) -> Option<S
         format!(" on the route {:?}", freeze.route)
     };
     Some(format!("requests with this key are refused{place}, because {why}"))
+}
+
+/// Names a label that the plan requires, and that a key or its tenant lacks.
+async fn find_missing_label(client: &Client, plan: &Plan, key: &v1::CredentialEntry) -> Option<String> {
+    let tenant = key.tenant.as_deref()?;
+    let mut labels = key.labels.clone();
+    let tenants = client.tenant_labels_page(Some(tenant), "").await.ok()?.tenants;
+    labels.extend(tenants.into_iter().flat_map(|entry| entry.labels));
+    let required = plan.labels.iter().filter(|(_, label)| label.required);
+    let mut missing = required.filter(|(name, _)| labels.iter().all(|label| label.name != **name));
+    missing.find_map(|(name, label)| match label.source {
+        LabelSource::Credential => {
+            Some(format!("it lacks the label {name}; `holdfast key rotate` adds it with --with {name}=VALUE"))
+        }
+        LabelSource::Tenant => Some(format!("its tenant lacks the label {name}")),
+        LabelSource::Caller => None,
+    })
+}
+
+/// Names a budget that counts all requests of a key, and has nothing left.
+async fn find_empty_budget(client: &Client, plan: &Plan, key: &v1::CredentialEntry) -> Option<String> {
+    if plan.routes.iter().any(|route| route.rollout == Rollout::Shadow) {
+        return None;
+    }
+    let labels =
+        decode_labels("labels", &key.labels).ok()?.joined(&Labels::new([(KEY, key.id.as_str())]).ok()?);
+    let quota = client.with_labels(labels).quota(key.tenant.as_deref()?, key.user.as_deref()).await.ok()?;
+    let mut empty = quota
+        .lines
+        .iter()
+        .filter(|row| matches!(Blockage::find(row), Some(Blockage::Spent | Blockage::Debt)));
+    empty.find_map(|row| {
+        let limit = plan.limits.iter().find(|limit| limit.id.as_str() == row.limit_id)?;
+        let is_split = limit.scope.route || limit.scope.model || limit.scope.region;
+        (row.epoch_start_ms.is_some() && !is_split && limit.matches == Match::default())
+            .then(|| format!("nothing is left of {}", limit.id))
+    })
 }
 
 /// A warning if the running period of a budget has less than the amount that has just been set. `after` is its balance.

@@ -45,6 +45,11 @@ impl Match {
         Match { route: vec![pattern_of(name.as_str()).into_owned()], ..Match::default() }
     }
 
+    /// False if no request fits both, by its route and its region. A model may fit them by different names.
+    pub(crate) fn may_overlap(&self, other: &Match) -> bool {
+        parts_overlap(&self.route, &other.route) && parts_overlap(&self.region, &other.region)
+    }
+
     /// Whether some request with this route can match.
     pub(super) fn takes_route(&self, route: &str) -> bool {
         part_matches(&self.route, Some(route))
@@ -57,6 +62,16 @@ pub(super) fn part_matches(patterns: &[String], value: Option<&str>) -> bool {
         Some(value) => patterns.iter().any(|pattern| pattern_matches(pattern, value)),
         None => false,
     }
+}
+
+/// False if no name fits both parts.
+fn parts_overlap(one: &[String], other: &[String]) -> bool {
+    let contains = |wide: &str, narrow: &str| {
+        wide == narrow || (is_pattern(wide) && narrow.starts_with(wide.trim_end_matches('*')))
+    };
+    one.is_empty()
+        || other.is_empty()
+        || one.iter().any(|a| other.iter().any(|b| contains(a, b) || contains(b, a)))
 }
 
 /// The pattern that fits only this name.

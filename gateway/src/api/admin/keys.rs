@@ -174,12 +174,13 @@ pub(super) async fn create(call: &Call, body: NewKey) -> Answer<CreatedReply<Sto
     key.expires_at_ms = instant_ms("expires_at", body.expires_at.as_deref())?.or(latest_ms);
     key.description = body.description.unwrap_or_default();
     let mut warnings = twins::warn_of_key(&call.client, &key).await;
-    if let Ok(Some((_, plan))) = call.plan().await {
-        let about_budgets = crate::review::about_new_key(&call.client, &plan, &key).await;
+    let plan = call.plan().await.ok().flatten().map(|(_, plan)| plan);
+    if let Some(plan) = &plan {
+        let about_budgets = crate::review::about_new_key(&call.client, plan, &key).await;
         warnings.extend(about_budgets.into_iter().take(1));
     }
     let issued = issue(call, &key).await?;
-    warnings.extend(effects::warn_of_stopped_key(&call.client, &key.id).await);
+    warnings.extend(effects::warn_of_stopped_key(&call.client, plan.as_deref(), &key.id).await);
     let warning = (!warnings.is_empty()).then(|| warnings.join("; also, "));
     Ok(CreatedReply(StoredKey { warning, ..issued }))
 }

@@ -3,6 +3,7 @@
 //! A limit is *split* if it has several lineages for the subject, for example one for each model. The *base* lineage of
 //! a subject is the one without route, model and region.
 
+use std::str::FromStr;
 use std::sync::Arc;
 
 use crate::answer::{Hold, Tier};
@@ -10,10 +11,10 @@ use crate::book::reservations::judge::{LineageRequest, compute_tier, find_refill
 use crate::book::{Book, has_matching_scope};
 use crate::command::Request;
 use crate::exact::Exact;
-use crate::ids::{LimitId, ModelName, RouteName, TenantId, UserId};
+use crate::ids::{LimitId, ModelName, RegionName, RouteName, TenantId, UserId};
 use crate::labels::{Labels, LineageId, MODEL, REGION, ROUTE, join_dimensions};
 use crate::plan::OtherNames;
-use crate::plan::{LabelSource, Level, Limit, Rollout, Rule};
+use crate::plan::{LabelSource, Level, Limit, Rollout, Route, Rule};
 use crate::query::{QuerySubject, QuotaLine};
 use crate::record::{Freeze, FreezeScope, Lane, LimitKind, Lineage};
 use crate::unit::saturate;
@@ -323,15 +324,23 @@ impl Book {
     /// Whether freezes cover all requests that the lineage counts, on every route that can refuse.
     fn is_stopped(&self, key: &LineageId) -> bool {
         let (Some(tenant), Some(published)) = (&key.tenant, self.plan()) else { return false };
+        let Some(Limit { matches, .. }) = published.plan.limit(&key.limit) else { return false };
         let own_route = key.route();
         let routes = published.plan.routes.iter().filter(|route| route.rollout != Rollout::Shadow);
-        let mut routes =
-            routes.filter(|route| own_route.as_ref().is_none_or(|own| *own == route.name)).peekable();
+        let mut routes = routes
+            .filter(|route| own_route.as_ref().is_none_or(|own| *own == route.name))
+            .filter(|route| route.matches.may_overlap(matches))
+            .peekable();
+        let models = list_counted_names(key.model(), &matches.model);
+        let regions = list_counted_names(key.region(), &matches.region);
+        let is_frozen = |route: &Route, model: &Option<ModelName>, region: &Option<RegionName>| {
+            let of_route = FreezeScope::of_route(tenant.clone(), key.user.clone(), route.name.clone());
+            let request = FreezeScope { model: model.clone(), region: region.clone(), ..of_route };
+            self.find_widest_freeze(&request, &OtherNames::default(), &key.labels()).is_some()
+        };
         routes.peek().is_some()
             && routes.all(|route| {
-                let of_route = FreezeScope::of_route(tenant.clone(), key.user.clone(), route.name.clone());
-                let request = FreezeScope { model: key.model(), region: key.region(), ..of_route };
-                self.find_widest_freeze(&request, &OtherNames::default(), &key.labels()).is_some()
+                models.iter().all(|model| regions.iter().all(|region| is_frozen(route, model, region)))
             })
     }
 
@@ -393,6 +402,15 @@ impl Lineage {
             _ => (u128::try_from(self.settled_usage(held_before)).unwrap_or(0), held, self.allowance()),
         }
     }
+}
+
+/// The models or regions that a lineage counts: its `own`, or those that its limit's `patterns` name. `None` stands for any.
+fn list_counted_names<Name: FromStr>(own: Option<Name>, patterns: &[String]) -> Vec<Option<Name>> {
+    if own.is_some() || patterns.is_empty() {
+        return vec![own];
+    }
+    // No freeze names all that fit a wildcard.
+    patterns.iter().map(|pattern| pattern.parse().ok().filter(|_| !pattern.contains(['*', '\\']))).collect()
 }
 
 /// Whether a limit may have several lineages with the labels of this one.

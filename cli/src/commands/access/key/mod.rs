@@ -173,7 +173,7 @@ async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome
     if let Some((plan, tenant)) = plan.as_ref().zip(tenant.as_ref()) {
         amounts = budget::amounts(plan, &create.budget)?;
         warnings.extend(warnings::unknown_tenant(client, plan, tenant.as_str()).await);
-        warnings.extend(list_label_warnings(plan, &label, &options));
+        warnings.extend(warn_of_mistaken_label(plan, &label, &options));
     }
     let money = Money::new(plan);
     for (budget, (limit, _)) in create.budget.iter().zip(&amounts) {
@@ -198,24 +198,14 @@ async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome
     issue(settings, client, &key, &money, &warnings).await
 }
 
-/// Warnings about labels of the plan that a new key probably should have.
-fn list_label_warnings(plan: &Plan, description: &str, options: &KeyOptions) -> Vec<String> {
-    let credential_labels = plan.labels.iter().filter(|(_, label)| label.source == LabelSource::Credential);
-    let messages = credential_labels.filter(|(name, _)| options.labels.get(name).is_none()).filter_map(
-        |(name, label)| {
-            let how_to_add = format!("`holdfast key rotate` adds it with --with {name}=VALUE");
-            // A description of the form NAME=VALUE suggests that the user typed `--label` and meant `--with`.
-            match description.split_once('=') {
-                Some((typed_name, _)) if typed_name == name => {
-                    Some(format!("--label is a description, so the key has no label {name}; {how_to_add}"))
-                }
-                _ => label
-                    .required
-                    .then(|| format!("the plan refuses requests without the label {name}; {how_to_add}")),
-            }
-        },
-    );
-    messages.collect()
+/// A description of the form NAME=VALUE suggests that the user typed `--label` and meant `--with`.
+fn warn_of_mistaken_label(plan: &Plan, description: &str, options: &KeyOptions) -> Option<String> {
+    let (name, _) = description.split_once('=')?;
+    (plan.source_of(name) == Some(LabelSource::Credential) && options.labels.get(name).is_none()).then(|| {
+        format!(
+            "--label is a description, so the key has no label {name}; `holdfast key rotate` adds it with --with {name}=VALUE"
+        )
+    })
 }
 
 async fn rotate(settings: &Settings, client: &Client, rotate: Rotate) -> Outcome {
@@ -240,7 +230,7 @@ async fn rotate(settings: &Settings, client: &Client, rotate: Rotate) -> Outcome
             .joined(&with),
     };
     key.expires_at_ms = calls::ledger_time_after(client, expires_in).await.or(key.expires_at_ms);
-    issue(settings, client, &key, &Money::default(), &[]).await
+    issue(settings, client, &key, &Money::new(read_active_plan(client).await.ok()), &[]).await
 }
 
 async fn set_expiry(settings: &Settings, client: &Client, Expiry { id, expires_in, .. }: Expiry) -> Outcome {
@@ -289,7 +279,8 @@ async fn issue(
         amounts?: Some(BTreeMap::from_iter(amounts)).filter(|amounts| !amounts.is_empty()),
     };
     let mut warnings = warnings.to_vec();
-    warnings.extend(holdfast_gateway::review::effects::warn_of_stopped_key(client, &key.id).await);
+    warnings
+        .extend(holdfast_gateway::review::effects::warn_of_stopped_key(client, money.plan(), &key.id).await);
     // Standard output has the secret only, for scripts.
     warnings::show(settings, object, &warnings, || format!("{secret}\n"))?;
     if !settings.output.is_json() {
