@@ -396,8 +396,16 @@ impl Report {
         format!("{LATE_KEY_PREFIX}{id}").parse().ok()
     }
 
+    /// The id that the report with a reservation's late key is booked under, so that a refund finds both. It is a hash: nobody
+    /// can choose a reservation's id so that its refund also covers another request.
+    pub fn late_id(id: ReservationId) -> ReservationId {
+        let hash: [u8; 32] =
+            Sha256::new().chain_update(LATE_KEY_PREFIX).chain_update(id.text()).finalize().into();
+        ReservationId::from_parts(id.time_ms(), hash.first_chunk().copied().map_or(0, u128::from_be_bytes))
+    }
+
     /// The reservation whose late key this is.
-    pub fn find_late_id(key: &IdempotencyKey) -> Option<ReservationId> {
+    pub fn read_late_key(key: &IdempotencyKey) -> Option<ReservationId> {
         key.as_str().strip_prefix(LATE_KEY_PREFIX)?.parse().ok()
     }
 

@@ -285,7 +285,7 @@ pub(crate) const ZERO_WAITS: u32 = 17;
 /// A leg that gets usage back says what was withheld.
 pub(crate) const WITHHELD_IN_ROWS: u32 = 17;
 
-/// The report of what a reservation has not held is corrected with that reservation.
+/// The report of what a reservation has not held is corrected with that reservation, and gets its late id.
 pub(crate) const CORRECTED_RESTS: u32 = 17;
 
 /// A freeze may be for all routes, and has a kind.

@@ -118,6 +118,14 @@ impl Amounts {
         self
     }
 
+    /// The sum of both, in each unit that one of them has.
+    #[must_use]
+    pub fn joined(self, other: &Amounts) -> Self {
+        other.iter().fold(self, |sum, (unit, amount)| {
+            sum.with(unit, sum.get(unit).unwrap_or(0).saturating_add(amount))
+        })
+    }
+
     /// Whether no unit is present.
     pub fn is_empty(&self) -> bool {
         self.present == 0

@@ -9,7 +9,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use holdfast_proto::figures::correct_advice;
 use holdfast_proto::ledger::capacity::ReserveOptions;
-use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::command::{Report, Request};
+use holdfast_proto::ledger::ids::ReservationId;
 use holdfast_proto::v1::QuotaLine;
 use tokio::sync::oneshot;
 
@@ -80,7 +81,7 @@ impl LimiterState {
         // Wait for the usage, and book it. Dropping `_done` afterwards wakes the caller.
         let (mut usage, _done) = self.wait_for_end(&execution, reader, ended).await;
         if let Some(unheld) = UnheldUsage::split_off(&mut usage, &reserved) {
-            self.report_unheld(unheld, &context.checked).await;
+            self.report_unheld(id, unheld, &context.checked).await;
         }
         let UsageToBook { end, details, is_unknown } = usage;
         key_claim.end(&end);
@@ -160,7 +161,12 @@ impl LimiterState {
         message.map_or((UsageToBook::as_held(), None), |(ending, done)| (ending, Some(done)))
     }
 
-    async fn report_unheld(&self, UnheldUsage { used, details }: UnheldUsage, checked: &CheckedRequest) {
+    async fn report_unheld(
+        &self,
+        id: Option<ReservationId>,
+        UnheldUsage { used, details }: UnheldUsage,
+        checked: &CheckedRequest,
+    ) {
         if let Some(requests) = self.log_throttle.note_problem("unit") {
             tracing::warn!(
                 requests,
@@ -171,7 +177,14 @@ impl LimiterState {
         request.amounts = used;
         let reports = &self.accounting.reports;
         let details = self.admission.make_details(details);
-        reports.book_later(reports.new_report(request, None, Origin::MeasuredOverrun, details)).await;
+        reports
+            .book_later(reports.new_report(
+                request,
+                id.and_then(Report::late_key),
+                Origin::MeasuredOverrun,
+                details,
+            ))
+            .await;
     }
 }
 

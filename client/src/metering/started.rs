@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use holdfast_proto::convert::events::amounts_in_words;
+use holdfast_proto::ledger::command::Report;
 use holdfast_proto::ledger::{Amounts, ReservationId};
 
 use super::{
@@ -94,8 +95,10 @@ impl ClientHold {
         let Ok(request) = self.request.check(&self.client.labels) else {
             return;
         };
+        let key =
+            self.reservation.as_ref().and_then(|reservation| Report::late_key(reservation.receipt().id));
         match tokio::runtime::Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn(unheld.report(self.client.clone(), request))),
+            Ok(runtime) => drop(runtime.spawn(unheld.report(self.client.clone(), request, key))),
             Err(error) => tracing::error!(%error, "usage without a hold was not booked"),
         }
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast_proto::ledger::command::{Report, Request};
+use holdfast_proto::ledger::ids::IdempotencyKey;
 
 use super::UsageToBook;
 use crate::core::wallet::take_unheld;
@@ -29,10 +30,10 @@ impl UnheldUsage {
     }
 
     /// Books it without a journal. `client` has the labels of `request`.
-    pub(super) async fn report(self, client: Client, request: Request) {
+    pub(super) async fn report(self, client: Client, request: Request, key: Option<IdempotencyKey>) {
         let id = ReservationId::from_parts(client.ledger_ms(), rand::random());
         let request = Request { amounts: self.used, minimum: Amounts::NONE, hold_ttl_ms: None, ..request };
-        let report = Report { id, request, key: None };
+        let report = Report { id, request, key };
         let client = client.with_details(crate::usage::details(self.details));
         for tries_left in (0..TRIES).rev() {
             match client.report(&report).await {

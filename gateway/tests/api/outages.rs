@@ -1,6 +1,6 @@
 //! Settlements over the JSON API while the ledger is away.
 
-use holdfast_client::{Request, ReservationId};
+use holdfast_client::{Amounts, Request, ReservationId, Unit, v1};
 use serde_json::json;
 
 use crate::admission::shards::{POOL, ROUTE, cut_off_soon};
@@ -182,6 +182,45 @@ async fn units_that_were_not_held_are_booked_once_with_and_without_the_ledger() 
     world.cluster.start(0);
     until_nothing_waits(&world.gateway("c", |_| {}).await).await;
     assert_eq!(world.used("acme", "tokens").await, 720);
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refund_includes_the_units_that_were_not_held() {
+    let world = World::new(&plan("", TOKENS)).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let id = new_id(&world);
+    let body = json!({"route": "chat", "amounts": {"micros": 70}, "start": {}});
+    with(200, &reserve(&gateway, "acme/ada", id, body).await);
+    with(200, &post(&gateway, "acme/ada", id, "settle", json!({"used": {"tokens": 500}})).await);
+    let refund = async |act: ReservationId, tokens, micros| {
+        let mut amounts = Amounts::NONE;
+        amounts.set(Unit::Tokens, tokens);
+        amounts.set(Unit::Micros, micros);
+        let request = v1::ReverseRequest {
+            id: act.to_string(),
+            booking: id.to_string(),
+            amounts: Some(amounts.into()),
+            actor: "ops".into(),
+            reason: "failed".into(),
+        };
+        let done = world.ledger.reverse(request).await.ok()?;
+        let [returned, left] = [done.returned?, done.left?].map(|wire| {
+            let amounts = Amounts::try_from(&wire).unwrap();
+            (amounts.get(Unit::Tokens), amounts.get(Unit::Micros))
+        });
+        Some((returned, left, world.used("acme", "tokens").await))
+    };
+    let new = || new_id(&world);
+    assert_eq!(refund(new(), Some(100), None).await, Some(((Some(100), None), (Some(400), Some(70)), 400)));
+    // Too much of one unit refunds nothing of the other.
+    assert_eq!(refund(new(), Some(401), Some(1)).await, None);
+    assert_eq!(refund(new(), Some(1), Some(71)).await, None);
+    let act = new();
+    for _ in 0..2 {
+        assert_eq!(refund(act, None, None).await, Some(((Some(400), Some(70)), (None, None), 0)));
+    }
+    assert_eq!(refund(new(), None, None).await, None);
     world.audit().await;
 }
 

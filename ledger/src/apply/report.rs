@@ -5,7 +5,8 @@
 //! they do for a settlement.
 //!
 //! A report with a [late key](Report::late_key) books what its reservation has not held. It shares that reservation's fate: if the
-//! settlement is an estimate, so is the report, and after the correction a second report replaces it.
+//! settlement is an estimate, so is the report, and after the correction a second report replaces it. It is booked under
+//! the reservation's [late id](Report::late_id).
 
 use std::sync::Arc;
 
@@ -31,14 +32,17 @@ impl Book {
         let id = report.id;
         let request = report.request.clone();
         let key = report.key.clone();
-        let reserve = Reserve {
+        let mut reserve = Reserve {
             id,
             attempt: 1,
             request,
             request_digest: report.request.labels.named.digest_with(report.digest()),
             key,
         };
-        let settled = self.find_settlement_of(report);
+        let continued = self.find_continued_reservation(report);
+        let late_id = continued.as_ref().map(|(_, row)| Report::late_id(row.id));
+        let settled = continued
+            .filter(|(_, row)| row.ended.is_some() && row.operation.is_some() && !row.is_run_by_gateway());
         match (self.find_by_id_or_key(&reserve), &settled) {
             (Some(IdRow::Reservation(row_index)), Some((_, settled))) => {
                 return self.repeat_rest(row_index, settled, report, context.details);
@@ -65,19 +69,18 @@ impl Book {
             // No rate limit bounds a caller's reports, and each can make events.
             self.check_events(&report.request.tenant)?;
         }
+        reserve.id = late_id.filter(|id| self.find_by_id(*id).is_none()).unwrap_or(id);
         let operation = id.to_string().parse().map_err(|error| invalid("id", format!("{error}")))?;
         self.with_path(&report.request, |book, path| {
             book.report_on_path(path, &reserve, (used, estimated.is_some()), operation, context)
         })
     }
 
-    /// The caller's settled reservation whose late key a report has, with its row index.
-    fn find_settlement_of(&self, report: &Report) -> Option<(u32, BookReservation)> {
-        let id = Report::find_late_id(report.key.as_ref()?)
+    /// The reservation whose late key a report has, with its row index.
+    fn find_continued_reservation(&self, report: &Report) -> Option<(u32, BookReservation)> {
+        let id = Report::read_late_key(report.key.as_ref()?)
             .filter(|_| self.header.rules_version >= CORRECTED_RESTS)?;
-        let (row_index, row) = self.require_reservation(id).ok()?;
-        let is_settled = row.ended.is_some() && row.operation.is_some();
-        (is_settled && is_of_subject(&row, report) && !row.is_run_by_gateway()).then_some((row_index, row))
+        self.require_reservation(id).ok().filter(|(_, row)| is_of_subject(row, report))
     }
 
     /// Answers a second report of what a reservation has not held. Only its usage is compared, because another gateway may

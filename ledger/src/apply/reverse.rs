@@ -14,7 +14,7 @@ use crate::record::{Leg, LimitKind};
 use crate::rules::REFUND_EFFECTS;
 use crate::unit::{Amounts, saturate};
 use crate::usage::refund::{REVERSED, Refund};
-use crate::usage::reversal::{Obstacle, Part, RecordedLeg, Reverse, Reversed, ReversedBooking};
+use crate::usage::reversal::{Obstacle, Part, Recorded, RecordedLeg, Reverse, Reversed, ReversedBooking};
 use crate::usage::{Booking, BookingKind, Change, Content};
 
 impl Book {
@@ -32,16 +32,10 @@ impl Book {
             return Err(Refusal::AdjustmentConflict);
         }
         let part = self.compute_next_reversal(reverse, &parts)?;
-        // Disputed usage waits for an operator's confirmation, and a reversal voids it. Since `REFUND_EFFECTS`, such a
-        // booking can be refunded only as a whole.
-        let is_disputed = self.disputes.get(&booking.id).is_some_and(|dispute| !dispute.is_sum);
-        if is_disputed && !part.left.is_empty() && self.header.rules_version >= REFUND_EFFECTS {
-            return Err(Refusal::Reversal(Obstacle::Disputed));
-        }
         if parts.is_empty() {
             self.make_room_for_reversal()?;
         }
-        if is_disputed {
+        if self.has_own_dispute(booking) {
             let actor = actor.clone();
             let reason = reason.clone();
             self.apply_resolve_dispute(&ResolveDispute {
@@ -61,6 +55,17 @@ impl Book {
         parts.push(part);
         self.put_reversed_booking(ReversedBooking { id: booking.id, until_ms: booking.until_ms, parts });
         Ok(self.build_reversal_answer(reverse, part, true))
+    }
+
+    /// Why the ledger would refuse a reversal now.
+    pub fn find_reversal_refusal(&self, reverse: &Reverse) -> Option<Refusal> {
+        let parts = self.reversals.get(&reverse.booking.id).map_or(&[][..], |known| &known.parts);
+        let is_new = parts.iter().all(|known| known.id != reverse.id);
+        self.compute_next_reversal(reverse, parts).err().filter(|_| is_new)
+    }
+
+    fn has_own_dispute(&self, booking: &Recorded) -> bool {
+        self.disputes.get(&booking.id).is_some_and(|dispute| !dispute.is_sum)
     }
 
     /// What a new reversal takes back, after the booking's `earlier` ones.
@@ -84,6 +89,12 @@ impl Book {
             Obstacle::Left(before)
         } else if earlier.len() >= REVERSALS_IN_PART_MAX && !left.is_empty() {
             Obstacle::TooManyParts
+        } else if self.has_own_dispute(booking)
+            && !left.is_empty()
+            && self.header.rules_version >= REFUND_EFFECTS
+        {
+            // Disputed usage waits for an operator's confirmation, and a reversal voids it. So it is refunded only as a whole.
+            Obstacle::Disputed
         } else {
             return Ok(Part { id: *id, asked: *amounts, returned, left });
         };

@@ -25,7 +25,10 @@ pub use filter::{Selector, is, parse_filter};
 pub use holdfast_ledger::Details;
 pub use json::{UsageRow, put_row_json, row_json};
 pub use lines::{LineSums, SumLine, line_sum, lines_csv};
-pub use reversal::{REVERSAL, Refundable, find_refundable, is_reversal, reversal_of};
+pub use reversal::{
+    REVERSAL, Refundable, find_refundable, is_reversal, list_booking_ids, reversal_of, split_bookings,
+    sum_refundable,
+};
 pub use row::{RowContext, history_event, put_row, put_tier, read_row, read_statement};
 pub use runs::{FULL_CEILING, NO_PRICE, OUTAGE};
 pub use sums::{RowSummary, SUMS, Sums};

@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_ledger::command::Report;
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::usage::Who;
 use holdfast_ledger::usage::reversal::{OpenEnds, Part, Recorded, RecordedLeg, Reverse, ReversedBooking};
-use holdfast_ledger::{Amounts, Details, Receipt, Unit};
+use holdfast_ledger::{Amounts, Details, Receipt, ReservationId, Unit};
 
 use super::export::amount;
 use super::{BOOKINGS, decode_details, details};
@@ -54,6 +55,19 @@ pub fn reversal_of(
     decode_request(request, booking).map(Some)
 }
 
+/// The ids of the bookings of one request: its own, and that of the usage that was booked beside its reservation.
+pub fn list_booking_ids(id: ReservationId) -> [String; 2] {
+    [id, Report::late_id(id)].map(|id| id.to_string())
+}
+
+/// Sorts the rows with the [ids of one request](list_booking_ids) into its bookings. They are all of one tenant.
+pub fn split_bookings(id: ReservationId, rows: &[UsageRow]) -> Vec<Vec<UsageRow>> {
+    let select = |id: String| Vec::from_iter(rows.iter().filter(|row| row.id == id).cloned());
+    let [own, mut late] = list_booking_ids(id).map(select);
+    late.retain(|row| own.first().is_none_or(|first| first.tenant == row.tenant));
+    [own, late].into_iter().filter(|rows| BookingRows::sort(rows).is_some()).collect()
+}
+
 /// What a refund of all the rest of a booking would take back.
 pub struct Refundable {
     /// The booking, with the cost and the legs that are left.
@@ -62,6 +76,22 @@ pub struct Refundable {
     pub booked_at_ms: u64,
     /// What earlier refunds have taken back.
     pub refunded: Amounts,
+}
+
+impl Refundable {
+    fn join(mut self, other: Refundable) -> Refundable {
+        self.rest.cost = self.rest.cost.joined(&other.rest.cost);
+        self.rest.legs.extend(other.rest.legs);
+        self.rest.currency = self.rest.currency.or(other.rest.currency);
+        self.refunded = self.refunded.joined(&other.refunded);
+        self
+    }
+}
+
+/// The sum over the [bookings of one request](split_bookings). `None` if it has none.
+pub fn sum_refundable(bookings: &[Vec<UsageRow>]) -> Result<Option<Refundable>, FieldError> {
+    let each: Vec<_> = bookings.iter().map(|rows| find_refundable(rows)).collect::<Result<_, _>>()?;
+    Ok(each.into_iter().flatten().reduce(Refundable::join))
 }
 
 /// `rows` and `None` are as for [`reversal_of`].

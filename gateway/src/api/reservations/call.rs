@@ -146,7 +146,7 @@ impl Call {
     /// ledger, its hash is used.
     pub(super) fn key(&self, of_body: Option<IdempotencyKey>) -> Result<Option<IdempotencyKey>, ErrorAnswer> {
         let key = if of_body.is_some() { of_body } else { self.key_of_header()? };
-        if key.as_ref().and_then(Report::find_late_id).is_some() {
+        if key.as_ref().and_then(Report::read_late_key).is_some() {
             return Err(problem::invalid(
                 "keys of the form late.ID belong to the gateway; choose another key",
             ));

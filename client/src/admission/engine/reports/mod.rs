@@ -328,7 +328,7 @@ impl Reports {
     async fn book_under_new_id(&self, entry: &mut BacklogEntry) -> Result<(), CallError> {
         // Never replace a caller's id: only that id keeps the caller's repetitions from counting twice.
         if entry.usage.origin == Origin::Caller
-            || (entry.is_doubtful && self.is_in_history(entry.usage.report.id).await)
+            || (entry.is_doubtful && self.was_booked(&entry.usage.report).await)
         {
             return Ok(());
         }
@@ -359,6 +359,13 @@ impl Reports {
     async fn write_and_book(&self, entry: &BacklogEntry) -> Result<(), CallError> {
         self.backlog.write_again(entry).await?;
         self.book(&self.client, &entry.usage).await.map(drop)
+    }
+
+    async fn was_booked(&self, report: &Report) -> bool {
+        match report.key.as_ref().and_then(Report::read_late_key) {
+            Some(id) if self.is_in_history(Report::late_id(id)).await => true,
+            _ => self.is_in_history(report.id).await,
+        }
     }
 
     /// False also if the member keeps no history, or this gateway may not read it.

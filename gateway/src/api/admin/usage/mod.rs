@@ -54,14 +54,18 @@ pub(super) async fn list(call: &Call) -> Answer<UsageRows> {
 }
 
 pub(super) async fn request(call: &Call) -> Answer<RequestRows> {
-    Ok(RequestRows::of(&read_request_rows(call).await?))
+    let id = call.parse_path_name::<ReservationId>("id")?;
+    Ok(RequestRows::of(&read_request_rows(call, id, &[id.to_string()]).await?))
 }
 
-/// The whole rows of the request that the path names, oldest first. There is at least one.
-async fn read_request_rows(call: &Call) -> Answer<Vec<v1::UsageRow>> {
-    let id = call.parse_path_name::<ReservationId>("id")?;
+/// The whole rows of some bookings of a request, oldest first. There is at least one.
+async fn read_request_rows(
+    call: &Call,
+    id: ReservationId,
+    booking_ids: &[String],
+) -> Answer<Vec<v1::UsageRow>> {
     let _permit = reader(call).permit()?;
-    let selection = v1::UsageSelection { filters: vec![is("id", [id.to_string()])], ..Default::default() };
+    let selection = v1::UsageSelection { filters: vec![is("id", booking_ids)], ..Default::default() };
     let request = v1::ListUsageRequest {
         selection: Some(selection),
         rows_max: REQUEST_ROWS_MAX,

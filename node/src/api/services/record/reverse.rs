@@ -1,18 +1,24 @@
 //! Refunds booked usage, which the API calls a *reversal*. The leader reads the booking's rows from the usage record
 //! and proposes the command. The response also lists what the refund does not undo, such as a freeze.
+//!
+//! A request has a second booking if it used units that it had not held. Each booking gets its own command.
 
 use std::sync::Arc;
 
-use holdfast_ledger::ids::{ShardId, TenantId};
+use holdfast_ledger::command::Report;
+use holdfast_ledger::ids::{ShardId, TenantId, UserId};
 use holdfast_ledger::record::FreezeKind;
 use holdfast_ledger::shard::Shard;
-use holdfast_ledger::usage::reversal::{Obstacle, Recorded, RecordedLeg, Reversed};
-use holdfast_ledger::{Answer, Book, Command, Refusal, ReservationId, Unit};
+use holdfast_ledger::usage::reversal::{Obstacle, Recorded, RecordedLeg, Reverse, Reversed};
+use holdfast_ledger::{Amounts, Answer, Book, Command, Refusal, ReservationId, Unit};
 use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::convert::labels::{encode_labels, subject_flags, tenant_flag};
 use holdfast_proto::json::words::{argument, grouped_wide, with_currency};
-use holdfast_proto::usage::{Selector, is, read_row, reversal_of};
+use holdfast_proto::usage::{
+    Selector, find_refundable, is, list_booking_ids, read_row, reversal_of, split_bookings,
+};
 use holdfast_proto::{ErrorReason, Failure, v1};
+use tokio::time::Instant;
 use tonic::Request;
 
 use super::reading::ReadFailure;
@@ -40,52 +46,129 @@ pub(super) async fn propose(
         );
         return Err(Failure::new(ErrorReason::WrongState, message));
     }
-    let mut attempts = 1;
-    loop {
-        // Build the command from the booking's rows.
-        let (open_ends, last_row) = cx.replica().read(|book| (book.open_ends(id), book.last_row()));
-        let read = move |cx: &Context, reader: &mut Reader<'_>| {
-            Ok((read_booking_rows(reader, id, last_row)?, reader.coverage(id.time_ms(), 0, cx.now_ms())?))
-        };
-        let (rows, coverage) = cx.read_record(None, read).await?;
-        let reverse = reversal_of(request.get_ref(), &rows, cx.reversal_window_ms, open_ends)?.ok_or_else(|| {
-            let message = "the usage record has no booked request or report with this id; `holdfast usage list` shows the ids. \
-                           A request gets its row when it ends. To undo an adjustment, book the opposite one";
-            let too_old = |why| format!("this id is older than the usage record: {why}. `holdfast adjust` can still correct a balance");
-            Failure::new(ErrorReason::NotFound, coverage.warning().map_or(message.to_owned(), too_old))
-        })?;
-
-        // Propose it. If the booking has changed meanwhile, read its rows again.
-        let booking = reverse.booking.clone();
-        match cx.propose_one(Command::Reverse(Box::new(reverse)), at).await? {
-            (Answer::Reversed(reversed), revision) => {
-                return Ok(v1::ReverseResponse {
-                    revision,
-                    stays: cx
-                        .replica()
-                        .read(|book| describe_remaining_effects(book, &booking, &rows, &reversed)),
-                    tenant: booking.who.tenant.map(|name| name.to_string()).unwrap_or_default(),
-                    user: booking.who.user.map(|name| name.to_string()),
-                    currency: booking.currency,
-                    returned: Some(reversed.part.returned.into()),
-                    left: Some(reversed.part.left.into()),
-                    changed: reversed.is_new,
-                });
-            }
-            (Answer::Refused(Refusal::Reversal(Obstacle::Changed)), _) if attempts < ATTEMPTS_MAX => {
-                attempts += 1
-            }
-            (Answer::Refused(Refusal::Reversal(Obstacle::Left(left))), revision) if !left.is_empty() => {
-                let message = format!(
-                    "the booking has only {} left",
-                    amounts_in_words(&left, booking.currency.as_deref())
-                );
+    let mut response = v1::ReverseResponse::default();
+    for attempts_left in (0..ATTEMPTS_MAX).rev() {
+        let bookings = read_bookings(cx, request.get_ref(), id).await?;
+        match propose_each(cx, bookings, at, &mut response).await? {
+            None => break,
+            // A booking has changed meanwhile, so read the rows again.
+            Some((Refusal::Reversal(Obstacle::Changed), _)) if attempts_left > 0 => {}
+            Some((Refusal::Reversal(Obstacle::Left(left)), revision)) if !left.is_empty() => {
+                let left = amounts_in_words(&left, response.currency.as_deref());
+                let message = format!("the booking has only {left} left");
                 return Err(Failure::new(ErrorReason::Conflict, message).at_revision(revision));
             }
-            (Answer::Refused(refusal), revision) => return Err(Failure::from(&refusal).at_revision(revision)),
-            _ => return Err(failures::lost_answer()),
+            Some((refusal, revision)) => return Err(Failure::from(&refusal).at_revision(revision)),
         }
     }
+    Ok(response)
+}
+
+/// One booking of a request.
+struct Booking {
+    rows: Vec<v1::UsageRow>,
+    reverse: Reverse,
+    /// False: the refund takes nothing from it.
+    is_included: bool,
+}
+
+/// Reads the bookings of a request, and decides what the refund takes from each.
+async fn read_bookings(
+    cx: &Arc<Context>,
+    request: &v1::ReverseRequest,
+    id: ReservationId,
+) -> Result<Vec<Booking>, Failure> {
+    let late_id = Report::late_id(id);
+    let (own_ends, late_ends, last_row) =
+        cx.replica().read(|book| (book.open_ends(id), book.open_ends(late_id), book.last_row()));
+    let read = move |cx: &Context, reader: &mut Reader<'_>| {
+        Ok((read_booking_rows(reader, id, last_row)?, reader.coverage(id.time_ms(), 0, cx.now_ms())?))
+    };
+    let (rows, coverage) = cx.read_record(None, read).await?;
+    let mut bookings = Vec::new();
+    for rows in split_bookings(id, &rows) {
+        if let Some(mut reverse) = reversal_of(request, &rows, cx.reversal_window_ms, own_ends)? {
+            if reverse.booking.id == late_id {
+                reverse.booking.open_ends = late_ends;
+            }
+            bookings.push(Booking { rows, reverse, is_included: true });
+        }
+    }
+    if bookings.is_empty() {
+        let message = "the usage record has no booked request or report with this id; `holdfast usage list` shows the ids. \
+                       A request gets its row when it ends. To undo an adjustment, book the opposite one";
+        let too_old = |why| {
+            format!(
+                "this id is older than the usage record: {why}. `holdfast adjust` can still correct a balance"
+            )
+        };
+        return Err(Failure::new(
+            ErrorReason::NotFound,
+            coverage.warning().map_or(message.to_owned(), too_old),
+        ));
+    }
+    if let [own, late] = bookings.as_mut_slice() {
+        cx.replica().read(|book| divide_refund(book, own, late));
+    }
+    Ok(bookings)
+}
+
+/// Gives each unit of a refund to the booking that has it. If the ledger would refuse one booking, only that one is proposed,
+/// so that the refusal changes nothing.
+fn divide_refund(book: &Book, own: &mut Booking, late: &mut Booking) {
+    let asked = own.reverse.amounts;
+    for unit in Unit::ALL {
+        let other = if late.reverse.booking.cost.get(unit).is_some() { &mut *own } else { &mut *late };
+        other.reverse.amounts.set(unit, None);
+    }
+    let has_nothing_left = Some(Refusal::Reversal(Obstacle::Left(Amounts::NONE)));
+    for booking in [&mut *own, &mut *late] {
+        booking.is_included = if asked.is_empty() {
+            book.find_reversal_refusal(&booking.reverse) != has_nothing_left
+        } else {
+            !booking.reverse.amounts.is_empty()
+        };
+    }
+    let is_late_refused = late.is_included && book.find_reversal_refusal(&late.reverse).is_some();
+    own.is_included = !late.is_included || (own.is_included && !is_late_refused);
+}
+
+/// Proposes the commands in order, and describes their sum in `response`. Stops at the first refusal, and returns it with its revision.
+async fn propose_each(
+    cx: &Arc<Context>,
+    bookings: Vec<Booking>,
+    at: Instant,
+    response: &mut v1::ReverseResponse,
+) -> Result<Option<(Refusal, u64)>, Failure> {
+    let (mut returned, mut left) = (Amounts::NONE, Amounts::NONE);
+    response.stays.clear();
+    for Booking { rows, reverse, is_included } in bookings {
+        let booking = reverse.booking.clone();
+        response.tenant = booking.who.tenant.as_ref().map(TenantId::to_string).unwrap_or_default();
+        response.user = booking.who.user.as_ref().map(UserId::to_string);
+        response.currency = response.currency.take().or(booking.currency.clone());
+        if !is_included {
+            left = left.joined(&find_refundable(&rows)?.map_or(Amounts::NONE, |found| found.rest.cost));
+            continue;
+        }
+        let (answer, revision) = cx.propose_one(Command::Reverse(Box::new(reverse)), at).await?;
+        let reversed = match answer {
+            Answer::Reversed(reversed) => reversed,
+            Answer::Refused(refusal) => return Ok(Some((refusal, revision))),
+            _ => return Err(failures::lost_answer()),
+        };
+        let mut notes =
+            cx.replica().read(|book| describe_remaining_effects(book, &booking, &rows, &reversed));
+        notes.retain(|note| !response.stays.contains(note));
+        response.stays.extend(notes);
+        response.revision = revision;
+        response.changed |= reversed.is_new;
+        returned = returned.joined(&reversed.part.returned);
+        left = left.joined(&reversed.part.left);
+    }
+    response.returned = Some(returned.into());
+    response.left = Some(left.into());
+    Ok(None)
 }
 
 /// A correction after a refund would give the same usage back twice.
@@ -93,7 +176,7 @@ fn may_be_corrected(shard: &Shard) -> bool {
     shard.end.as_ref().is_none_or(|end| !end.said.unknown.is_empty() && end.correction.is_none())
 }
 
-/// All rows with this id, up to the number `last_row`. Fails at missing rows, even if an admin has accepted their loss,
+/// All rows of the request with this id, up to the number `last_row`. Fails at missing rows, even if an admin has accepted their loss,
 /// because one of them may belong to the booking.
 fn read_booking_rows(
     reader: &mut Reader<'_>,
@@ -101,12 +184,12 @@ fn read_booking_rows(
     last_row: u64,
 ) -> Result<Vec<v1::UsageRow>, ReadFailure> {
     reader.accepted.clear();
-    let text = id.to_string();
+    let ids = list_booking_ids(id);
     let mut rows = Vec::new();
     let first = reader.search_time(id.time_ms().saturating_sub(ID_AHEAD_MS))?;
-    let mut scan = Scan::of(first..last_row + 1, Needle::of(&Selector::new(&[is("id", [&text])])?));
+    let mut scan = Scan::of(first..last_row + 1, Needle::of(&Selector::new(&[is("id", &ids)])?));
     while reader.step(&mut scan, |number, stored| {
-        if read_row(stored, number, false)?.id == text {
+        if ids.contains(&read_row(stored, number, false)?.id) {
             rows.push(read_row(stored, number, true)?);
         }
         Ok(true)
