@@ -11,19 +11,17 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use holdfast_erased::Erased;
 use holdfast_proto::convert::answers::{Decided, Done};
-use holdfast_proto::fast::Want;
-use holdfast_proto::ledger::Details;
+use holdfast_proto::fast::{Want, find_streamed_id};
+use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::cache::prefetch;
-use holdfast_proto::ledger::capacity::ReserveOptions;
-use holdfast_proto::ledger::command::{Release, Request, Sender};
+use holdfast_proto::ledger::command::{Release, Sender};
 use holdfast_proto::ledger::ids::{OperationId, TenantId};
-use holdfast_proto::ledger::{ReservationId, SentLabels};
 use holdfast_proto::{ErrorReason, Failure, FieldError};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
 
-use crate::command::Command;
+use crate::Command;
 use crate::core::{Advice, CommandCall, LedgerClock, NextStep, OperationEnd, Reply, advice};
 use crate::error::{CallError, Unknown};
 use crate::options::{CallOptions, ClientBuilder};
@@ -50,14 +48,6 @@ pub struct Client {
     pub(crate) is_strict: bool,
     /// If set, commands on reservations say who sends them.
     pub(crate) sender: Option<Sender>,
-    /// See [`Client::with_labels`].
-    pub(crate) labels: SentLabels,
-    /// See [`Client::with_details`].
-    pub(crate) details: Details,
-    /// Extra options for its reserves, such as how long to wait for a limit.
-    pub(crate) reserve_options: Option<Arc<ReserveOptions>>,
-    /// See [`Client::with_rate_tokens`].
-    pub(crate) rate_tokens: Option<u64>,
 }
 
 /// The state that the handles of a client share. The background task holds only the [`Core`], so the task ends when the last
@@ -112,18 +102,7 @@ impl Client {
         });
         let abandoned = CleanupTask::spawn(Arc::clone(&core), options);
         let shared = Arc::new(Erased::new(SharedClient { core, abandoned: Mutex::new(Some(abandoned)) }));
-        Client {
-            shared,
-            options,
-            pinned: None,
-            token: None,
-            is_strict: false,
-            sender: None,
-            labels: SentLabels::NONE,
-            details: Details::NONE,
-            reserve_options: None,
-            rate_tokens: None,
-        }
+        Client { shared, options, pinned: None, token: None, is_strict: false, sender: None }
     }
 
     /// Returns a handle whose calls have another deadline, retries included.
@@ -212,22 +191,6 @@ impl Client {
         Client { sender: Some(Sender::Caller(tenant.clone())), ..self.clone() }
     }
 
-    /// Returns a handle whose calls have these labels: reserves and reports, and the subjects of quotas, statements, top lists,
-    /// adjustments and freezes. The labels of a [`Request`](crate::Request) are added to them.
-    ///
-    /// Pass [`Labels`](crate::Labels) for those of a caller. Only a gateway or an operator may state those of a credential.
-    #[must_use]
-    pub fn with_labels(&self, labels: impl Into<SentLabels>) -> Client {
-        Client { labels: labels.into(), ..self.clone() }
-    }
-
-    /// Returns a handle whose settlements, corrections and reports have these details, for the usage record. Make them with
-    /// [`usage::details`](crate::usage::details).
-    #[must_use]
-    pub fn with_details(&self, details: Details) -> Client {
-        Client { details, ..self.clone() }
-    }
-
     /// Returns a handle that asks only the member at `address` and follows no redirection to the leader. For stale reads,
     /// audits and the status of a single member.
     #[must_use]
@@ -246,24 +209,6 @@ impl Client {
     /// does not use by itself. Make sure that the list is of the right cluster.
     pub fn learn_members(&self, list: holdfast_proto::v1::ListMembersResponse) {
         self.core().router.learn(list);
-    }
-
-    pub(crate) fn with_reserve_options(self, reserve_options: Option<Arc<ReserveOptions>>) -> Client {
-        Client { reserve_options, ..self }
-    }
-
-    /// For gateways: a handle whose settlements say what the rates of their reservation book, and whose explanations say
-    /// what the rates would hold.
-    #[must_use]
-    pub fn with_rate_tokens(self, rate_tokens: Option<u64>) -> Client {
-        Client { rate_tokens, ..self }
-    }
-
-    /// Gives the labels of this handle to a request that has none.
-    pub(crate) fn add_labels(&self, request: &mut Request) {
-        if request.labels.is_empty() {
-            request.labels = self.labels.clone();
-        }
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -328,7 +273,7 @@ impl Client {
     /// Ends a reservation that was not started. If the ledger does not know the id, it leaves a tombstone: nothing can be
     /// reserved under the id any more.
     pub async fn release(&self, id: ReservationId) -> Result<Decided, CallError> {
-        self.submit(Command::Release(Release { id })).await
+        self.submit(Command::Release(Release::new(id))).await
     }
 
     /// Submits one command of the ledger service. For programs that keep ids and operations themselves; the other calls about
@@ -349,16 +294,10 @@ impl Client {
     /// The command is on the heap. Otherwise each nested future would hold a copy of it.
     pub(crate) async fn run<T>(
         &self,
-        mut command: Arc<Command>,
+        command: Arc<Command>,
         attempts: u32,
         selection: AnswerSelection<T>,
     ) -> Result<T, CallError> {
-        if !self.labels.is_empty()
-            && attempts == 0
-            && let Command::Reserve(reserve) = Arc::make_mut(&mut command)
-        {
-            self.add_labels(&mut reserve.request);
-        }
         if self.is_strict {
             let problem = "is one on a reservation, which cannot be sent on behalf of another caller";
             return Err(FieldError::new("command", problem).into());
@@ -367,7 +306,7 @@ impl Client {
             Command::Reserve(reserve) => Some(UndoGuard::new(self, reserve.id, selection.start.clone())),
             _ => None,
         };
-        let selection = selection.with_handle_settings(self);
+        let selection = selection.with_sender_of(self);
         let mut call = pin!(self.core().run(&self.options, self.pinned(), command, attempts, selection));
         // Thousands of other calls may have run since the last poll, so the state of this one has left the processor's cache.
         let ended = poll_fn(move |context| {
@@ -457,7 +396,7 @@ impl Core {
         attempts: u32,
         selection: AnswerSelection<T>,
     ) -> Result<T, CallError> {
-        let id = command.by_ref().and(command.reservation()).ok_or_else(unbatchable_command_error)?;
+        let id = find_streamed_id(&command).ok_or_else(unbatchable_command_error)?;
         let mut at = Instant::now();
         let deadline_ms = self.ms_at(at).saturating_add(as_ms(options.deadline));
         let deadline = self.started + Duration::from_millis(deadline_ms);
@@ -541,16 +480,7 @@ impl Core {
         };
         let start = selection.start.clone();
         let by = selection.by.clone();
-        // Only settlements and corrections carry details for the usage record.
-        let takes_details = matches!(*command, Command::Settle(_) | Command::Correct(_));
-        let details = if takes_details { selection.details.clone() } else { Details::NONE };
-        let options = match *command {
-            Command::Reserve(_) => selection.options.clone(),
-            Command::Settle(_) => ReserveOptions::for_settlement(selection.rate_tokens),
-            _ => None,
-        };
-        let queued =
-            member.peer.submit(Submission { command, want, start, by, details, options, time, reply });
+        let queued = member.peer.submit(Submission { command, want, start, by, time, reply });
         SentAttempt::Queued { member, outcome: queued.map(|()| outcome), is_release }
     }
 

@@ -4,7 +4,7 @@ use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::answer::Rejection;
 use holdfast_proto::{ErrorReason, Failure, FieldError};
 
-use crate::command::Command;
+use crate::Command;
 use crate::core::Verdict;
 
 /// Why a call failed. The variants differ in what may have happened in the ledger, so handle each one.

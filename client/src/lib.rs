@@ -201,7 +201,6 @@ mod admin;
 #[cfg(feature = "admission")]
 pub mod admission;
 mod client;
-mod command;
 pub mod core;
 mod error;
 mod layer;
@@ -225,12 +224,11 @@ pub use admin::webhooks::{new_webhook, new_webhook_secret, read_webhook_secret};
 #[cfg(feature = "admission")]
 pub use admission::{Admitted, Limiter, LimiterError, LimiterOptions};
 pub use client::Client;
-pub use command::Command;
 pub use error::{CallError, Unknown};
 pub use holdfast_proto::convert::answers::{Decided, DigestAt, Done};
 pub use holdfast_proto::ledger::answer::{Receipt, Rejection, State, Tier};
 pub use holdfast_proto::ledger::ids::TenantId;
-pub use holdfast_proto::ledger::{Amounts, Details, Labels, ReservationId, SentLabels, Unit};
+pub use holdfast_proto::ledger::{Amounts, Command, Details, Labels, ReservationId, SentLabels, Unit};
 pub use holdfast_proto::{ErrorReason, Failure, FieldError, LeaderHint, usage, v1};
 pub use holdfast_tls::{Certificates, Mode as TlsMode, Settings as TlsSettings, TlsError};
 pub use layer::{ReserveLayer, Reserving, ReservingStream, Settling, StreamingLayer, Used};

@@ -140,6 +140,6 @@ async fn all_pages_of_a_list_are_read() {
 #[tokio::test]
 async fn a_call_that_an_earlier_release_lacks_fails_at_once() {
     let member = Fake::spawn().await;
-    let error = client(&[&member.address]).top("tokens", None, 20).await.unwrap_err();
+    let error = client(&[&member.address]).top("tokens", None, &Default::default(), 20).await.unwrap_err();
     assert_eq!(error.reason(), Some(ErrorReason::Unsupported), "{error}");
 }

@@ -24,7 +24,7 @@ fn reserve(id: ReservationId) -> Reserve {
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
     };
-    Reserve { id, attempt: 0, request, request_digest: [0; 32], key: None }
+    Reserve { attempt: 0, ..Reserve::new(id, [0; 32], request) }
 }
 
 /// The operation that a settlement names.
@@ -122,7 +122,7 @@ async fn the_operation_of_an_id_is_found() {
     let settle = || {
         let client = client.clone();
         let used = Amounts::NONE.with(Unit::Tokens, 212);
-        tokio::spawn(async move { client.settle_by_id(id, used, false).await })
+        tokio::spawn(async move { client.settle_by_id(id, used, false, &Default::default()).await })
     };
     let conflict = || Failure::new(ErrorReason::Conflict, "another operation, or other content");
 

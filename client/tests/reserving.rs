@@ -489,7 +489,7 @@ async fn calls_on_a_closed_client_fail_at_once() {
     assert_eq!(member.streams(), 0);
 
     // An earlier attempt may still be done, so the outcome stays unknown.
-    let command = Command::Release(Release { id: ReservationId::from_parts(1, 2) });
+    let command = Command::Release(Release::new(ReservationId::from_parts(1, 2)));
     let lost = Unknown { command: Some(command), attempts: 1, why: "the connection was lost".into() };
     assert!(is_unknown(&client.resolve(lost).await));
 }

@@ -91,7 +91,7 @@ async fn an_answer_without_content_does_not_mean_that_an_operation_is_started() 
     let id: ReservationId = "01ARZ3NDEKTSV4RRFFQ69G5FAV".parse().unwrap();
     let starting = tokio::spawn(async move {
         let operation = "op-1".parse().unwrap();
-        client.submit_brief(Command::Start(Start { id, operation })).await
+        client.submit_brief(Command::Start(Start::new(id, operation))).await
     });
     let nothing = v1::CommandAnswer { revision: 1, digest: None, outcome: None };
     member.next().await.answer_with(nothing).await;
@@ -107,7 +107,7 @@ async fn a_brief_answer_says_what_was_done() {
     let client = client(&[&member.address]);
     let id = "01ARZ3NDEKTSV4RRFFQ69G5FAV".parse().unwrap();
     let releasing = tokio::spawn(async move {
-        let release = || Command::Release(Release { id });
+        let release = || Command::Release(Release::new(id));
         (client.submit_brief(release()).await, client.submit_brief(release()).await)
     });
     member.next().await.tombstone().await;

@@ -64,7 +64,8 @@ pub async fn metric(gateway: &RunningGateway, name: &str, ceiling: &str) -> u64 
 async fn unfinished_uploads_of_a_frozen_tenant_leave_memory_for_others() {
     let world = World::new(&plan("", TOKENS)).await;
     let scope = FreezeScope::of_route("acme".parse().unwrap(), None, "all".parse().unwrap());
-    let freeze = Freeze { scope, actor: "test".parse().unwrap(), reason: "abuse".into() };
+    let freeze =
+        Freeze { scope, actor: "test".parse().unwrap(), reason: "abuse".into(), labels: Default::default() };
     world.ledger.freeze(&freeze).await.unwrap();
     let adjust = |config: &mut GatewayConfig| {
         long_deadlines(config);

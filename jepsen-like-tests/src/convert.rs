@@ -1,11 +1,10 @@
 //! Converts the harness's calls to the client's commands.
 
-use holdfast_client::Command;
 use holdfast_ledger::OtherNames;
 use holdfast_ledger::capacity::{ReserveOptions, UpstreamAttempt, Wait};
 use holdfast_ledger::command::{
-    Command as LedgerCommand, Correct, Freeze, Release, ReportUnknown, Request, Reserve, ResolveUnknown,
-    Sender, Settle, Start, Unfreeze,
+    Command, Correct, Freeze, Release, ReportUnknown, Request, Reserve, ResolveUnknown, Sender, Settle,
+    Start, Unfreeze,
 };
 use holdfast_ledger::ids::{
     ActorName, IdError, IdempotencyKey, OperationId, RouteName, TenantId, UpstreamName, UserId,
@@ -37,24 +36,20 @@ pub fn command_of(id: &str, call: &Call, attempt: u32) -> Result<Option<Command>
             };
             let request_digest = request.digest();
             let key = key.as_deref().map(IdempotencyKey::new).transpose()?;
-            Command::Reserve(Reserve { id: id.parse()?, attempt, request, request_digest, key })
+            Command::Reserve(Reserve { attempt, key, ..Reserve::new(id.parse()?, request_digest, request) })
         }
-        Call::Start { operation } => {
-            Command::Start(Start { id: id.parse()?, operation: OperationId::new(operation)? })
-        }
+        Call::Start { operation } => Command::Start(Start::new(id.parse()?, OperationId::new(operation)?)),
         Call::Settle { operation, actual, estimated } => Command::Settle(Settle {
-            id: id.parse()?,
-            operation: OperationId::new(operation)?,
-            actual: amounts_from_words(actual),
             estimated: *estimated,
+            ..Settle::new(id.parse()?, OperationId::new(operation)?, amounts_from_words(actual))
         }),
-        Call::Correct { operation, actual } => Command::Correct(Correct {
-            id: id.parse()?,
-            operation: OperationId::new(operation)?,
-            actual: amounts_from_words(actual),
-        }),
+        Call::Correct { operation, actual } => Command::Correct(Correct::new(
+            id.parse()?,
+            OperationId::new(operation)?,
+            amounts_from_words(actual),
+        )),
         Call::ReportUnknown { operation } => {
-            Command::ReportUnknown(ReportUnknown { id: id.parse()?, operation: OperationId::new(operation)? })
+            Command::ReportUnknown(ReportUnknown::new(id.parse()?, OperationId::new(operation)?))
         }
         Call::Resolve { actual } => Command::ResolveUnknown(ResolveUnknown {
             id: id.parse()?,
@@ -63,11 +58,11 @@ pub fn command_of(id: &str, call: &Call, attempt: u32) -> Result<Option<Command>
             reason: REASON.to_owned(),
         }),
         Call::Freeze { subject } => {
-            let Unfreeze { scope, actor, reason } = make_unfreeze(subject)?;
-            Command::Freeze(Freeze { scope, actor, reason })
+            let Unfreeze { scope, actor, reason, .. } = make_unfreeze(subject)?;
+            Command::Freeze(Freeze { scope, actor, reason, labels: Default::default() })
         }
         Call::Unfreeze { subject } => Command::Unfreeze(make_unfreeze(subject)?),
-        Call::Release => Command::Release(Release { id: id.parse()? }),
+        Call::Release => Command::Release(Release::new(id.parse()?)),
         Call::Get | Call::Publish { .. } => return Ok(None),
     }))
 }
@@ -78,8 +73,8 @@ pub(crate) fn build_sent_command(
     call: &Call,
     attempt: u32,
     wait: Option<Wait>,
-) -> Result<Option<LedgerCommand>, IdError> {
-    let command = command_of(id, call, attempt)?.map(LedgerCommand::from);
+) -> Result<Option<Command>, IdError> {
+    let mut command = command_of(id, call, attempt)?;
     let Call::Reserve { route, gateway, .. } = call else { return Ok(command) };
     let mut options = ReserveOptions { wait, ..ReserveOptions::default() };
     match gateway {
@@ -99,7 +94,10 @@ pub(crate) fn build_sent_command(
         None => {}
     }
     let sender = gateway.is_some().then_some(Sender::Gateway);
-    Ok(command.map(|command| command.with_options(options.into_shared()).sent_by(sender.as_ref())))
+    if let Some(Command::Reserve(reserve)) = &mut command {
+        reserve.options = options.into_shared();
+    }
+    Ok(command.map(|command| command.sent_by(sender.as_ref())))
 }
 
 fn make_unfreeze(FrozenSubject { tenant, user, route }: &FrozenSubject) -> Result<Unfreeze, IdError> {
@@ -108,5 +106,6 @@ fn make_unfreeze(FrozenSubject { tenant, user, route }: &FrozenSubject) -> Resul
         scope: FreezeScope::of_route(TenantId::new(tenant)?, user, RouteName::new(route)?),
         actor: ActorName::new(OPERATOR)?,
         reason: REASON.to_owned(),
+        labels: Default::default(),
     })
 }

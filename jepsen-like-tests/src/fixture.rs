@@ -100,7 +100,7 @@ pub(crate) fn entry(index: u64, term: u64, revision_before: u64, ids: &[u128]) -
     AppliedEntry {
         header: EntryHeader { index, term, stamp_ms: AT_MS, epoch_bounds: vec![], rules_version: None },
         revision_before,
-        commands: ids.iter().map(|random| Command::Release(Release { id: id(*random) })).collect(),
+        commands: ids.iter().map(|random| Command::Release(Release::new(id(*random)))).collect(),
         digest: 0,
     }
 }
@@ -130,7 +130,7 @@ impl Story {
         story.publish_plan();
         story.add_reservation();
         let operation = OperationId::new("op").expect(WELL_FORMED);
-        let start = Command::Start(Start { id: id(7), operation });
+        let start = Command::Start(Start::new(id(7), operation));
         story.add_call(&id(7).to_string(), Call::Start { operation: "op".into() }, start);
         story
     }
@@ -162,7 +162,7 @@ impl Story {
             hold_ttl_ms: None,
         };
         let request_digest = request.digest();
-        let reserve = Command::Reserve(Reserve { id: id(7), attempt: 1, request, request_digest, key: None });
+        let reserve = Command::Reserve(Reserve::new(id(7), request_digest, request));
         let call = Call::Reserve {
             tenant: "acme".into(),
             user: None,
@@ -186,15 +186,11 @@ impl Story {
         story.add_call(
             &id.to_string(),
             call,
-            Command::Settle(Settle { id, operation: operation(), actual, estimated: true }),
+            Command::Settle(Settle { estimated: true, ..Settle::new(id, operation(), actual) }),
         );
         let actual = Amounts::NONE.with(Unit::Tokens, 12);
         let call = Call::Correct { operation: "op".into(), actual: amounts_to_words(&actual) };
-        story.add_call(
-            &id.to_string(),
-            call,
-            Command::Correct(Correct { id, operation: operation(), actual }),
-        );
+        story.add_call(&id.to_string(), call, Command::Correct(Correct::new(id, operation(), actual)));
         story
     }
 

@@ -87,14 +87,11 @@ impl Load {
             numbers.map(|number| ReservationId::from_parts(time_ms, number)).collect();
         let reserve = |(i, id): (usize, &ReservationId)| {
             let (request, labels) = self.requests[i % self.requests.len()].clone();
-            Command::Reserve(Reserve { id: *id, attempt: 1, request, request_digest: [7; 32], key: None })
-                .with_labels(labels.into())
+            Command::Reserve(Reserve::new(*id, [7; 32], request)).with_labels(labels.into())
         };
         let actual = Amounts::NONE.with(Unit::Requests, 1).with(Unit::Tokens, 300);
-        let start = |id: &ReservationId| Command::Start(Start { id: *id, operation: self.operation.clone() });
-        let settle = |id: &ReservationId| {
-            Command::Settle(Settle { id: *id, operation: self.operation.clone(), actual, estimated: false })
-        };
+        let start = |id: &ReservationId| Command::Start(Start::new(*id, self.operation.clone()));
+        let settle = |id: &ReservationId| Command::Settle(Settle::new(*id, self.operation.clone(), actual));
         let entries = |commands: Vec<Command>| commands.chunks(ENTRY).map(<[Command]>::to_vec).collect();
         [
             entries(ids.iter().enumerate().map(reserve).collect()),

@@ -96,9 +96,8 @@ fn admit(
     for user in users {
         let reserve = run.reserve(request(user % 1000, user)?);
         let id = reserve.id;
-        commands
-            .extend([Command::Reserve(reserve), Command::Start(Start { id, operation: operation.clone() })]);
-        settles.push(Command::Settle(Settle { id, operation: operation.clone(), actual, estimated: false }));
+        commands.extend([Command::Reserve(reserve), Command::Start(Start::new(id, operation.clone()))]);
+        settles.push(Command::Settle(Settle::new(id, operation.clone(), actual)));
     }
     in_entries(run, &commands, times)?;
     Ok(settles)

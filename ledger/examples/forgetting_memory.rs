@@ -39,11 +39,11 @@ fn visit(run: &mut Run, users: std::ops::Range<u64>, end: End) -> Result<(), Box
             let id = reserve.id;
             commands.push(Command::Reserve(reserve));
             match end {
-                End::Release => commands.push(Command::Release(Release { id })),
+                End::Release => commands.push(Command::Release(Release::new(id))),
                 End::Settle => {
                     let operation = operation.clone();
-                    commands.push(Command::Start(Start { id, operation: operation.clone() }));
-                    commands.push(Command::Settle(Settle { id, operation, actual, estimated: false }));
+                    commands.push(Command::Start(Start::new(id, operation.clone())));
+                    commands.push(Command::Settle(Settle::new(id, operation, actual)));
                 }
             }
         }

@@ -37,16 +37,16 @@ fn wave(run: &mut Run, requests: &[Request], count: u64) -> Result<(), Box<dyn E
         let ids: Vec<ReservationId> = reserves.iter().filter_map(Command::reservation).collect();
         let starts: Vec<Command> = (ids.iter().zip(numbers.clone()))
             .filter(|(_, number)| number % 4 >= 2)
-            .map(|(id, _)| Command::Start(Start { id: *id, operation: operation.clone() }))
+            .map(|(id, _)| Command::Start(Start::new(*id, operation.clone())))
             .collect();
         run.apply(&starts);
         let ends: Vec<Command> = (ids.iter().zip(numbers))
             .filter_map(|(id, number)| match number % 4 {
                 0 => None,
-                1 => Some(Command::Release(Release { id: *id })),
+                1 => Some(Command::Release(Release::new(*id))),
                 _ => {
                     let operation = operation.clone();
-                    Some(Command::Settle(Settle { id: *id, operation, actual, estimated: false }))
+                    Some(Command::Settle(Settle::new(*id, operation, actual)))
                 }
             })
             .collect();

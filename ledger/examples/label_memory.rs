@@ -61,8 +61,8 @@ fn visit(run: &mut Run, number: u64) -> Result<Vec<Command>, Box<dyn Error>> {
     let actual = Amounts::NONE.with(Unit::Tokens, 300);
     Ok(vec![
         Command::Reserve(reserve).with_labels(labels.into()),
-        Command::Start(Start { id, operation: operation.clone() }),
-        Command::Settle(Settle { id, operation, actual, estimated: false }),
+        Command::Start(Start::new(id, operation.clone())),
+        Command::Settle(Settle::new(id, operation, actual)),
     ])
 }
 

@@ -90,7 +90,7 @@ pub fn measure(users: u64, count: u64) -> Result<([usize; 3], Run), Box<dyn Erro
         Ok(format!("gateway-1/{id}").parse()?)
     };
     for part in ids.chunks(ENTRY) {
-        let start = |id: &ReservationId| Ok(Command::Start(Start { id: *id, operation: operation(id)? }));
+        let start = |id: &ReservationId| Ok(Command::Start(Start::new(*id, operation(id)?)));
         apply(&mut run, &part.iter().map(start).collect::<Result<Vec<_>, Box<dyn Error>>>()?)?;
     }
     let started = before.each(&run, count, "reservations, started")?;
@@ -98,7 +98,7 @@ pub fn measure(users: u64, count: u64) -> Result<([usize; 3], Run), Box<dyn Erro
     for part in ids.chunks(ENTRY) {
         let settle = |id: &ReservationId| {
             let operation = operation(id)?;
-            Ok(Command::Settle(Settle { id: *id, operation, actual, estimated: false }))
+            Ok(Command::Settle(Settle::new(*id, operation, actual)))
         };
         apply(&mut run, &part.iter().map(settle).collect::<Result<Vec<_>, Box<dyn Error>>>()?)?;
     }

@@ -16,6 +16,8 @@ pub struct Adjust {
     /// The balance to change: the limit, and the names that select the subject. Balances of a dry run (the shadow lane)
     /// cannot be adjusted.
     pub lineage: Arc<LineageKey>,
+    /// The labels that select the subject too.
+    pub labels: Labels,
     /// Start of the accounting epoch to book in, ms; `None`: the running one.
     pub epoch_start_ms: Option<u64>,
     /// What to book.
@@ -29,9 +31,9 @@ pub struct Adjust {
 impl Adjust {
     /// Whether this is an earlier adjustment again. With an idempotency key, who asks and why may differ.
     pub(crate) fn repeats(&self, earlier: &Adjust) -> bool {
-        let Adjust { id, lineage, epoch_start_ms, what, actor, reason } = self;
-        (id, lineage, epoch_start_ms, what)
-            == (&earlier.id, &earlier.lineage, &earlier.epoch_start_ms, &earlier.what)
+        let Adjust { id, lineage, labels, epoch_start_ms, what, actor, reason } = self;
+        (id, lineage, labels, epoch_start_ms, what)
+            == (&earlier.id, &earlier.lineage, &earlier.labels, &earlier.epoch_start_ms, &earlier.what)
             && (id.is_from_key() || (actor, reason) == (&earlier.actor, &earlier.reason))
     }
 }
@@ -69,8 +71,6 @@ pub enum Adjustment {
 pub struct AdjustmentReceipt {
     /// What was requested.
     pub command: Adjust,
-    /// The labels that were sent with it.
-    pub labels: Labels,
     /// The limit's unit.
     pub unit: Unit,
     /// Book time, ms.
@@ -90,7 +90,7 @@ pub struct AdjustmentReceipt {
 impl AdjustmentReceipt {
     /// The lineage that was adjusted.
     pub fn lineage(&self) -> LineageId {
-        LineageId::new(&self.command.lineage, &self.labels)
+        LineageId::new(&self.command.lineage, &self.command.labels)
     }
 }
 

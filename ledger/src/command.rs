@@ -1,7 +1,5 @@
 //! The contents of the commands that change the book, and the header of the log entry that carries them. `apply/mod.rs`
 //! lists all commands and says what each does.
-//!
-//! `Command::Sent` wraps another command to add its sender, details and options, and the labels of a freeze or an adjustment.
 
 use std::sync::Arc;
 
@@ -15,7 +13,7 @@ use crate::ids::{
     ActorName, CredentialId, IdempotencyKey, LimitId, ModelName, OperationId, RegionName, ReservationId,
     RouteName, TenantId, UserId,
 };
-use crate::labels::SentLabels;
+use crate::labels::{Labels, SentLabels};
 use crate::plan::OtherNames;
 use crate::plan::{Calendar, Override, Plan, TenantRecord};
 use crate::record::FreezeScope;
@@ -54,100 +52,88 @@ impl Command {
     /// The command with its sender, if the sender makes a difference to it.
     #[inline]
     #[must_use]
-    pub fn sent_by(self, sender: Option<&Sender>) -> Command {
-        let creates_reservation = matches!(self.plain(), Command::Reserve(_) | Command::Report(_));
-        // A gateway marks the reservations that it creates. An operator's report is exempt from the plan's maximums. A
-        // caller's command on an existing reservation needs the sender, so that it can be refused if a gateway runs
-        // that reservation.
-        let matters = |sender: &&Sender| match sender {
-            Sender::Gateway => creates_reservation,
-            Sender::Operator(_) => matches!(self.plain(), Command::Report(_)),
-            Sender::Caller(_) => !creates_reservation && self.reservation().is_some(),
-        };
-        match (sender.filter(matters).cloned(), self) {
-            (None, command) => command,
-            (by, Command::Sent { labels, details, options, command, .. }) => {
-                Command::Sent { by, labels, details, options, command }
-            }
-            (by, command) => Command::Sent {
-                by,
-                labels: SentLabels::NONE,
-                details: Details::NONE,
-                options: None,
-                command: Box::new(command),
-            },
+    pub fn sent_by(mut self, sender: Option<&Sender>) -> Command {
+        let tenant = if let Some(Sender::Caller(tenant)) = sender { Some(tenant) } else { None };
+        match &mut self {
+            Command::Reserve(reserve) => reserve.by_gateway = sender == Some(&Sender::Gateway),
+            Command::Report(report) => report.by = sender.filter(|_| tenant.is_none()).cloned(),
+            Command::Start(Start { caller, .. })
+            | Command::Settle(Settle { caller, .. })
+            | Command::Release(Release { caller, .. })
+            | Command::Correct(Correct { caller, .. })
+            | Command::Renew(Renew { caller, .. })
+            | Command::LowerHold(LowerHold { caller, .. })
+            | Command::ReportUnknown(ReportUnknown { caller, .. }) => *caller = tenant.cloned(),
+            _ => {}
+        }
+        self
+    }
+
+    /// What [`Command::sent_by`] has kept of the sender.
+    #[inline]
+    pub fn sender(&self) -> Option<Sender> {
+        match self {
+            Command::Reserve(reserve) => reserve.by_gateway.then_some(Sender::Gateway),
+            Command::Report(report) => report.by.clone(),
+            _ => self.caller().cloned().map(Sender::Caller),
         }
     }
 
-    /// The command with these labels in place of its own. They count for a reserve, a report, an adjustment, a freeze and its end.
+    /// The tenant of the caller that changes an existing reservation. `None` for gateways and operators.
+    #[inline]
+    pub fn caller(&self) -> Option<&TenantId> {
+        match self {
+            Command::Start(Start { caller, .. })
+            | Command::Settle(Settle { caller, .. })
+            | Command::Release(Release { caller, .. })
+            | Command::Correct(Correct { caller, .. })
+            | Command::Renew(Renew { caller, .. })
+            | Command::LowerHold(LowerHold { caller, .. })
+            | Command::ReportUnknown(ReportUnknown { caller, .. }) => caller.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// The command with these labels in place of its own, if it has any.
     #[inline]
     #[must_use]
-    pub fn with_labels(mut self, labels: SentLabels) -> Command {
-        if let Some(request) = self.request_mut() {
-            request.labels = labels;
-            return self;
-        }
-        match self {
-            Command::Sent { by, details, options, command, .. } => {
-                Command::Sent { by, labels, details, options, command }
+    pub fn with_labels(mut self, sent: SentLabels) -> Command {
+        match &mut self {
+            Command::Reserve(reserve) => reserve.request.labels = sent,
+            Command::Report(report) => report.request.labels = sent,
+            Command::Freeze(Freeze { labels, .. }) | Command::Unfreeze(Unfreeze { labels, .. }) => {
+                *labels = sent.all()
             }
-            command if labels.is_empty() => command,
-            command => Command::Sent {
-                by: None,
-                labels,
-                details: Details::NONE,
-                options: None,
-                command: Box::new(command),
-            },
+            Command::Adjust(adjust) => adjust.labels = sent.all(),
+            _ => {}
         }
+        self
     }
 
-    /// The command with these details in place of its own. They count for a settlement, a correction and a report.
+    /// The labels that the command names, without those of a credential.
     #[inline]
-    #[must_use]
-    pub fn with_details(self, details: Details) -> Command {
+    pub fn labels(&self) -> &Labels {
         match self {
-            Command::Sent { by, labels, options, command, .. } => {
-                Command::Sent { by, labels, details, options, command }
-            }
-            command if details.is_empty() => command,
-            command => Command::Sent {
-                by: None,
-                labels: SentLabels::NONE,
-                details,
-                options: None,
-                command: Box::new(command),
-            },
+            Command::Freeze(Freeze { labels, .. }) | Command::Unfreeze(Unfreeze { labels, .. }) => labels,
+            Command::Adjust(adjust) => &adjust.labels,
+            _ => &self.request_labels().named,
         }
     }
 
-    /// The command with these options in place of its own. They count for a reserve, and `rate_tokens` also for a settlement.
+    /// The labels of a reserve or a report.
     #[inline]
-    #[must_use]
-    pub fn with_options(self, options: Option<Arc<ReserveOptions>>) -> Command {
-        match self {
-            Command::Sent { by, labels, details, command, .. } => {
-                Command::Sent { by, labels, details, options, command }
-            }
-            command if options.is_none() => command,
-            command => Command::Sent {
-                by: None,
-                labels: SentLabels::NONE,
-                details: Details::NONE,
-                options,
-                command: Box::new(command),
-            },
-        }
+    pub fn request_labels(&self) -> &SentLabels {
+        self.request().map_or(SentLabels::none(), |request| &request.labels)
     }
 
-    /// The command with these other names of its model in place of its own. They count for a reserve, a report and the issue
-    /// of a shard.
+    /// The command with these other names of its model in place of its own, if it has any.
     #[must_use]
     pub fn with_other_names(mut self, other_names: OtherNames) -> Command {
-        if let Some(request) = self.request_mut() {
-            request.other_names = other_names;
-        } else if let Command::IssueShard(issue) = self.plain_mut() {
-            issue.other_names = other_names;
+        match &mut self {
+            Command::Reserve(reserve) => reserve.request.other_names = other_names,
+            Command::Report(report) => report.request.other_names = other_names,
+            Command::IssueShard(issue) => issue.other_names = other_names,
+            _ => {}
         }
         self
     }
@@ -155,67 +141,59 @@ impl Command {
     /// The other names of the model of a reserve, a report or a shard.
     #[inline]
     pub fn other_names(&self) -> &OtherNames {
-        match self.plain() {
+        match self {
             Command::IssueShard(issue) => &issue.other_names,
-            command => command.request().map_or(OtherNames::none(), |request| &request.other_names),
+            _ => self.request().map_or(OtherNames::none(), |request| &request.other_names),
         }
     }
 
-    /// The options that are sent with the command.
+    /// The options of a reserve.
     #[inline]
     pub fn options(&self) -> &ReserveOptions {
-        if let Command::Sent { options: Some(options), .. } = self { options } else { ReserveOptions::none() }
+        if let Command::Reserve(reserve) = self { reserve.options() } else { ReserveOptions::none() }
     }
 
-    /// The bytes of the details that are sent with the command.
+    /// What the rates hold for a reserve, or book for a settlement.
     #[inline]
-    pub fn details(&self) -> &[u8] {
-        if let Command::Sent { details, .. } = self { details.as_bytes() } else { &[] }
+    pub fn rate_tokens(&self) -> Option<u64> {
+        if let Command::Settle(settle) = self { settle.rate_tokens } else { self.options().rate_tokens }
     }
 
-    /// The labels that are sent with the command.
+    /// The details of a settlement, a correction or a report.
     #[inline]
-    pub fn labels(&self) -> &SentLabels {
-        match (self.request(), self) {
-            (Some(request), _) => &request.labels,
-            (None, Command::Sent { labels, .. }) => labels,
-            (None, _) => SentLabels::none(),
+    pub fn details(&self) -> &Details {
+        match self {
+            Command::Settle(Settle { details, .. }) | Command::Correct(Correct { details, .. }) => details,
+            Command::Report(report) => &report.details,
+            _ => const { &Details::NONE },
+        }
+    }
+
+    /// Replaces the [details](Command::details), if the command has any.
+    pub fn set_details(&mut self, new: Details) {
+        match self {
+            Command::Settle(Settle { details, .. }) | Command::Correct(Correct { details, .. }) => {
+                *details = new
+            }
+            Command::Report(report) => report.details = new,
+            _ => {}
         }
     }
 
     /// The request of a reserve or a report.
     #[inline]
     pub fn request(&self) -> Option<&Request> {
-        match self.plain() {
+        match self {
             Command::Reserve(reserve) => Some(&reserve.request),
             Command::Report(report) => Some(&report.request),
             _ => None,
         }
     }
-
-    fn request_mut(&mut self) -> Option<&mut Request> {
-        match self.plain_mut() {
-            Command::Reserve(reserve) => Some(&mut reserve.request),
-            Command::Report(report) => Some(&mut report.request),
-            _ => None,
-        }
-    }
-
-    /// As [`Command::plain`], for changes.
-    pub fn plain_mut(&mut self) -> &mut Command {
-        if let Command::Sent { command, .. } = self { command } else { self }
-    }
-
-    /// The command without what [`Command::Sent`] adds.
-    pub fn plain(&self) -> &Command {
-        match self {
-            Command::Sent { command, .. } => command,
-            command => command,
-        }
-    }
 }
 
 /// Who sends a command on a reservation. Commands without a sender are an operator's, or a gateway's on its own reservations.
+///
+/// The node decides who the sender is, and puts it into the command with [`Command::sent_by`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sender {
     /// A gateway, for a request that it runs or measures itself. No caller can change such a reservation.
@@ -374,6 +352,23 @@ pub struct Reserve {
     /// The tenant's own name for the reservation. While the first reservation with this key is remembered, a repeated request
     /// gets its receipt. Not part of the request.
     pub key: Option<IdempotencyKey>,
+    /// `None` for most reserves.
+    pub options: Option<Arc<ReserveOptions>>,
+    /// Whether its [sender](Sender) is a gateway that runs the request itself.
+    pub by_gateway: bool,
+}
+
+impl Reserve {
+    /// A caller's first attempt, without a key or options.
+    pub fn new(id: ReservationId, request_digest: [u8; 32], request: Request) -> Self {
+        Reserve { id, attempt: 1, request, request_digest, key: None, options: None, by_gateway: false }
+    }
+
+    /// Its options, or the default ones.
+    #[inline]
+    pub fn options(&self) -> &ReserveOptions {
+        self.options.as_deref().unwrap_or(ReserveOptions::none())
+    }
 }
 
 /// See [`Command::Report`]. The book remembers it as a settled reservation that held nothing.
@@ -385,12 +380,21 @@ pub struct Report {
     pub request: Request,
     /// As in [`Reserve`]: while the first report with this key is remembered, the same report under another id gets its receipt.
     pub key: Option<IdempotencyKey>,
+    /// What the sender knows of the request, for the row of the usage record.
+    pub details: Details,
+    /// A gateway or an operator. `None`: a caller.
+    pub by: Option<Sender>,
 }
 
 /// This prefix and a reservation's id form the idempotency key of the report that books its late usage.
 const LATE_KEY_PREFIX: &str = "late.";
 
 impl Report {
+    /// A caller's report, without a key or details.
+    pub fn new(id: ReservationId, request: Request) -> Self {
+        Report { id, request, key: None, details: Details::NONE, by: None }
+    }
+
     /// The key of the report that books what the end of a reservation has not booked. All gateways derive the same one.
     pub fn late_key(id: ReservationId) -> Option<IdempotencyKey> {
         format!("{LATE_KEY_PREFIX}{id}").parse().ok()
@@ -434,6 +438,15 @@ pub struct Start {
     pub id: ReservationId,
     /// The operation to bind.
     pub operation: OperationId,
+    /// See [`Command::caller`].
+    pub caller: Option<TenantId>,
+}
+
+impl Start {
+    /// The command of a gateway or an operator.
+    pub fn new(id: ReservationId, operation: OperationId) -> Self {
+        Start { id, operation, caller: None }
+    }
 }
 
 /// See [`Command::Settle`].
@@ -448,6 +461,27 @@ pub struct Settle {
     pub actual: Amounts,
     /// True: the execution ended without a report of its usage, so `actual` is an estimate. It may be corrected once.
     pub estimated: bool,
+    /// Only for a gateway. What the rates book in place of the tokens. Only the first settlement counts, so a repeat may lack it.
+    pub rate_tokens: Option<u64>,
+    /// What the sender knows of the request, for the row of the usage record.
+    pub details: Details,
+    /// See [`Command::caller`].
+    pub caller: Option<TenantId>,
+}
+
+impl Settle {
+    /// An exact settlement, without details.
+    pub fn new(id: ReservationId, operation: OperationId, actual: Amounts) -> Self {
+        Settle {
+            id,
+            operation,
+            actual,
+            estimated: false,
+            rate_tokens: None,
+            details: Details::NONE,
+            caller: None,
+        }
+    }
 }
 
 /// See [`Command::Correct`].
@@ -459,6 +493,17 @@ pub struct Correct {
     pub operation: OperationId,
     /// What it really used, per unit. A unit that is absent stays as it was estimated.
     pub actual: Amounts,
+    /// What the sender knows of the request, for the row of the usage record.
+    pub details: Details,
+    /// See [`Command::caller`].
+    pub caller: Option<TenantId>,
+}
+
+impl Correct {
+    /// A correction without details.
+    pub fn new(id: ReservationId, operation: OperationId, actual: Amounts) -> Self {
+        Correct { id, operation, actual, details: Details::NONE, caller: None }
+    }
 }
 
 /// See [`Command::Release`].
@@ -466,6 +511,15 @@ pub struct Correct {
 pub struct Release {
     /// The reservation.
     pub id: ReservationId,
+    /// See [`Command::caller`].
+    pub caller: Option<TenantId>,
+}
+
+impl Release {
+    /// The command of a gateway or an operator.
+    pub fn new(id: ReservationId) -> Self {
+        Release { id, caller: None }
+    }
 }
 
 /// See [`Command::Renew`].
@@ -475,6 +529,15 @@ pub struct Renew {
     pub id: ReservationId,
     /// The time from now on, ms; at least 1 and at most the route's maximum. It never shortens the current time.
     pub extend_ms: u64,
+    /// See [`Command::caller`].
+    pub caller: Option<TenantId>,
+}
+
+impl Renew {
+    /// The command of a gateway or an operator.
+    pub fn new(id: ReservationId, extend_ms: u64) -> Self {
+        Renew { id, extend_ms, caller: None }
+    }
 }
 
 /// See [`Command::ReportUnknown`].
@@ -484,6 +547,15 @@ pub struct ReportUnknown {
     pub id: ReservationId,
     /// The operation that was bound at start.
     pub operation: OperationId,
+    /// See [`Command::caller`].
+    pub caller: Option<TenantId>,
+}
+
+impl ReportUnknown {
+    /// The command of a gateway or an operator.
+    pub fn new(id: ReservationId, operation: OperationId) -> Self {
+        ReportUnknown { id, operation, caller: None }
+    }
 }
 
 /// See [`Command::UnreadablePlan`].
@@ -563,6 +635,8 @@ pub struct Freeze {
     pub actor: ActorName,
     /// Why.
     pub reason: String,
+    /// The label of the requests that it stops. Empty: all.
+    pub labels: Labels,
 }
 
 /// See [`Command::Unfreeze`].
@@ -574,6 +648,8 @@ pub struct Unfreeze {
     pub actor: ActorName,
     /// Why.
     pub reason: String,
+    /// The label of the freeze.
+    pub labels: Labels,
 }
 
 /// See [`Command::SetWebhook`].

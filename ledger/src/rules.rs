@@ -50,7 +50,7 @@ use crate::capacity::ReserveOptions;
 use crate::command::{Command, Request};
 use crate::credential::Holder;
 use crate::ids::{ModelName, RegionName, RouteName, TenantId, UserId, is_id};
-use crate::labels::SentLabels;
+use crate::labels::Labels;
 use crate::plan::OtherNames;
 use crate::record::{FreezeKind, FreezeScope, LineageKey};
 use crate::shard::ShardSubject;
@@ -307,6 +307,10 @@ pub(crate) fn needs_version(rules_version: u32, what: &'static str) -> Option<Ne
     Some(Need { rules_version, what: Cow::Borrowed(what) })
 }
 
+pub(crate) fn need_of_rate_tokens() -> Option<Need> {
+    needs_version(RATE_TOKENS, "a command with `rate_tokens`")
+}
+
 pub(crate) fn need_of_shards() -> Option<Need> {
     needs_version(EMERGENCY_SHARDS, "an emergency shard")
 }
@@ -343,12 +347,12 @@ pub(crate) fn need_of_webhook(owner: &TenantId, webhook: Option<&Webhook>) -> Op
 
 /// The newest of these parts of a command that the active version lacks.
 fn need_of_additions(
-    labels: &SentLabels,
+    labels: &Labels,
     other_names: &OtherNames,
     options: &ReserveOptions,
     active_version: u32,
 ) -> Option<Need> {
-    let of_labels = (!labels.named.is_empty()).then(|| LABELS_NEED.clone());
+    let of_labels = (!labels.is_empty()).then(|| LABELS_NEED.clone());
     let needs = [of_labels, other_names.need(), options.need()].into_iter().flatten();
     needs.filter(|need| need.rules_version > active_version).max_by_key(|need| need.rules_version)
 }
@@ -431,7 +435,7 @@ impl Request {
     /// As [`Command::need_beyond`], for the reserve of this request.
     pub(crate) fn need_beyond(&self, options: &ReserveOptions, active_version: u32) -> Option<Need> {
         let of_names = if active_version < TEXT_NAMES { self.need() } else { None };
-        of_names.or_else(|| need_of_additions(&self.labels, &self.other_names, options, active_version))
+        of_names.or_else(|| need_of_additions(&self.labels.named, &self.other_names, options, active_version))
     }
 }
 
@@ -440,7 +444,6 @@ impl Command {
     fn need_for_names(&self) -> Option<Need> {
         match self {
             Command::Reserve(reserve) => reserve.request.need(),
-            Command::Sent { command, .. } => command.need_for_names(),
             Command::SetTenant(set) => {
                 let users = set.record.iter().flat_map(|record| record.users.keys());
                 need_of_names(Some(&set.tenant), None, None, None, None)

@@ -33,13 +33,7 @@ fn hit(n: u128) -> Command {
         hold_ttl_ms: None,
     };
     let request_digest = request.digest();
-    Command::Reserve(Reserve {
-        id: ReservationId::from_parts(NOW_MS, n),
-        attempt: 1,
-        request,
-        request_digest,
-        key: None,
-    })
+    Command::Reserve(Reserve::new(ReservationId::from_parts(NOW_MS, n), request_digest, request))
 }
 
 fn apply(book: &mut Book, commands: &[Command]) -> Vec<Answer> {
@@ -116,9 +110,7 @@ fn ten_hits_come_to_the_same_in_whatever_entries_they_stand() {
 /// another reservation.
 #[test]
 fn a_start_right_after_its_reserve_does_the_same_as_in_a_later_entry() {
-    let start = |n| {
-        Command::Start(Start { id: ReservationId::from_parts(NOW_MS, n), operation: "run".parse().unwrap() })
-    };
+    let start = |n| Command::Start(Start::new(ReservationId::from_parts(NOW_MS, n), "run".parse().unwrap()));
     let pairs = [(1, 1), (1, 1), (2, 1), (2, 2), (3, 4), (4, 4), (5, 5)];
     let commands: Vec<_> =
         pairs.into_iter().flat_map(|(reserved, started)| [hit(reserved), start(started)]).collect();

@@ -62,9 +62,11 @@ fn reserve(id: ReservationId, minimum: Amounts, worst_case: WorstCase) -> Comman
         hold_ttl_ms: None,
     };
     let options = ReserveOptions { worst_case: Some(Box::new(worst_case)), ..ReserveOptions::default() };
-    Command::Reserve(Reserve { id, attempt: 1, request_digest: request.digest(), request, key: None })
-        .with_options(options.into_shared())
-        .sent_by(Some(&Sender::Gateway))
+    Command::Reserve(Reserve {
+        options: options.into_shared(),
+        ..Reserve::new(id, request.digest(), request)
+    })
+    .sent_by(Some(&Sender::Gateway))
 }
 
 #[test]
@@ -79,10 +81,7 @@ fn requests_of_unknown_size_exceed_a_budget_by_at_most_one_of_them() {
             let operation = "op".parse().unwrap();
             if !running.is_empty() && random.random_bool(0.3) {
                 let (id, used) = running.swap_remove(random.random_range(0..running.len()));
-                apply(
-                    &mut book,
-                    Command::Settle(Settle { id, operation, actual: tokens(used), estimated: false }),
-                );
+                apply(&mut book, Command::Settle(Settle::new(id, operation, tokens(used))));
                 continue;
             }
             let id = ReservationId::from_parts(NOW_MS, step);
@@ -122,7 +121,7 @@ fn requests_of_unknown_size_exceed_a_budget_by_at_most_one_of_them() {
                 None => LONGEST_ANSWER,
             };
             let used = if random.random_bool(0.5) { linked + longest_answer } else { 5 };
-            apply(&mut book, Command::Start(Start { id, operation }));
+            apply(&mut book, Command::Start(Start::new(id, operation)));
             running.push((id, used));
             uses.push(used);
             let used = uses.iter().sum::<u64>() - uses.iter().max().unwrap();

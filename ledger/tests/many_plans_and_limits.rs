@@ -61,11 +61,7 @@ impl Ledger {
             hold_ttl_ms: None,
         };
         let (id, request_digest) = (ReservationId::from_parts(BEGIN_MS + at_ms, 1), request.digest());
-        self.apply(
-            at_ms,
-            Vec::new(),
-            Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key: None }),
-        )
+        self.apply(at_ms, Vec::new(), Command::Reserve(Reserve::new(id, request_digest, request)))
     }
 }
 

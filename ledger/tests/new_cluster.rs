@@ -60,7 +60,7 @@ fn reserve(time_ms: u64, tokens: u64) -> Command {
     };
     let request_digest = request.digest();
     let id = ReservationId::from_parts(time_ms, 1);
-    Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key: None })
+    Command::Reserve(Reserve::new(id, request_digest, request))
 }
 
 const BOOT: SecretHash = SecretHash([7; 32]);

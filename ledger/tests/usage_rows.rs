@@ -218,6 +218,7 @@ fn the_bill_gets_the_whole_correction_of_a_shard_whose_usage_an_operator_removed
         what: Adjustment::SetUsed(5),
         actor: actor(),
         reason: "an outage".into(),
+        labels: Default::default(),
     };
     apply(
         book,

@@ -62,9 +62,10 @@ mod tests {
 
     fn put(replica: &Replica, index: u64) {
         let release = |n: u64| {
-            Command::Release(Release {
-                id: ReservationId::from_parts(NOW_MS, u128::from(index) << 32 | u128::from(n)),
-            })
+            Command::Release(Release::new(ReservationId::from_parts(
+                NOW_MS,
+                u128::from(index) << 32 | u128::from(n),
+            )))
         };
         let commands: Vec<_> = (0..100).map(release).collect();
         replica.apply(index, 1, encode_entry(NOW_MS, &[], &commands)).unwrap();

@@ -11,7 +11,7 @@ use holdfast_ledger::{Amounts, Command, ReservationId, Unit};
 use holdfast_proto::convert::answers::encode_answer;
 use holdfast_proto::convert::commands::decode_batched;
 use holdfast_proto::fast::{
-    CommandRef, Decision, Detail, Head, Reply, put_command, read_answer, read_command, split, write_answers,
+    Decision, Detail, Head, Reply, put_command, read_answer, read_command, split, write_answers,
 };
 use holdfast_proto::ledger::answer::Answer;
 use holdfast_proto::log::{decode_entry, encode_entry};
@@ -43,16 +43,15 @@ fn reserve(at: usize) -> Command {
     };
     let request_digest = request.digest();
     let id = ReservationId::from_parts(1_800_000_000_000, at as u128);
-    Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key: None })
+    Command::Reserve(Reserve::new(id, request_digest, request))
 }
 
 fn settle(at: usize) -> Command {
-    Command::Settle(Settle {
-        id: ReservationId::from_parts(1_800_000_000_000, at as u128),
-        operation: parse("operation-00001"),
-        actual: Amounts::NONE.with(Unit::Tokens, 200).with(Unit::Micros, 30_000),
-        estimated: false,
-    })
+    Command::Settle(Settle::new(
+        ReservationId::from_parts(1_800_000_000_000, at as u128),
+        parse("operation-00001"),
+        Amounts::NONE.with(Unit::Tokens, 200).with(Unit::Micros, 30_000),
+    ))
 }
 
 fn receipt() -> Answer {
@@ -101,14 +100,6 @@ fn batched(command: &Command) -> v1::batch_command::Command {
     }
 }
 
-fn by_ref(command: &Command) -> CommandRef<'_> {
-    match command {
-        Command::Reserve(reserve) => CommandRef::Reserve(reserve),
-        Command::Settle(settle) => CommandRef::Settle(settle),
-        other => panic!("{other:?} is not measured"),
-    }
-}
-
 fn wire(c: &mut Criterion) {
     let mut group = c.benchmark_group("wire");
     group.throughput(Throughput::Elements(COMMANDS as u64));
@@ -137,7 +128,7 @@ fn wire(c: &mut Criterion) {
         });
         let mut fast = Vec::new();
         for command in &commands {
-            put_command(&mut fast, &Head::default(), by_ref(command));
+            put_command(&mut fast, &Head::default(), command);
         }
         group.bench_function(format!("{name}: fast wire to command"), |b| {
             b.iter(|| {

@@ -6,8 +6,8 @@ use holdfast_ledger::command::{Correct, Reserve, Sender, Settle};
 use holdfast_ledger::{Amounts, Command, ReservationId};
 use holdfast_proto::convert::answers::DigestAt;
 use holdfast_proto::fast::{
-    CommandRef, Decision, DecodedCommand, Detail, FastAnswer, FastDone, Head, Heard, Reply, Want,
-    put_command, read_answer, read_command, split, write_answers,
+    Decision, DecodedCommand, Detail, FastAnswer, FastDone, Head, Heard, Reply, Want, put_command,
+    read_answer, read_command, split, write_answers,
 };
 use holdfast_proto::limits::MESSAGE_PARTS_MAX;
 use holdfast_proto::v1::batch_command::Command as Wire;
@@ -28,21 +28,6 @@ fn head(random: &mut Random, command: &Command) -> Head {
         want,
         start,
         by: random.maybe(Random::sender),
-        details: Default::default(),
-        options: None,
-    }
-}
-
-fn by_ref(command: &Command) -> CommandRef<'_> {
-    match command {
-        Command::Reserve(command) => CommandRef::Reserve(command),
-        Command::Start(command) => CommandRef::Start(command),
-        Command::Settle(command) => CommandRef::Settle(command),
-        Command::Release(command) => CommandRef::Release(command),
-        Command::Correct(command) => CommandRef::Correct(command),
-        Command::Renew(command) => CommandRef::Renew(command),
-        Command::ReportUnknown(command) => CommandRef::ReportUnknown(command),
-        other => panic!("{other:?} is not sent on a stream"),
     }
 }
 
@@ -120,7 +105,7 @@ fn commands_have_the_bytes_of_the_generated_code() {
         });
         let mut message = Vec::new();
         for (head, command) in &commands {
-            put_command(&mut message, head, by_ref(command));
+            put_command(&mut message, head, command);
         }
         let expected = v1::FastRequest {
             commands: commands.iter().map(|(head, command)| generated(head, command)).collect(),
@@ -189,15 +174,14 @@ fn by_generated_code(wire: v1::FastCommand) -> Option<Command> {
             actual,
             estimated,
             details: None,
-            rate_tokens: None,
+            rate_tokens: options.and_then(|options| options.rate_tokens),
         }),
         Kind::Release => Wire::Release(v1::ReleaseRequest { id }),
         Kind::Correct => Wire::Correct(v1::CorrectRequest { id, operation, actual, details: None }),
         Kind::Renew => Wire::Renew(v1::RenewRequest { id, extend_ms }),
         Kind::ReportUnknown => Wire::ReportUnknown(v1::ReportUnknownRequest { id, operation }),
     };
-    // The fast reader has the details and the options in the head.
-    Command::try_from(&command).ok().map(|command| command.plain().clone())
+    Command::try_from(&command).ok()
 }
 
 #[test]
@@ -378,8 +362,8 @@ fn an_answer_that_cannot_be_understood_is_an_error_of_its_command() {
 fn the_detail_depends_on_the_command() {
     let mut random = Random::new(4);
     let (id, operation) = (random.id(), random.name());
-    let settle = Command::Settle(Settle { id, operation, actual: Amounts::NONE, estimated: false });
-    let correct = Command::Correct(Correct { id, operation: random.name(), actual: Amounts::NONE });
+    let settle = Command::Settle(Settle::new(id, operation, Amounts::NONE));
+    let correct = Command::Correct(Correct::new(id, random.name(), Amounts::NONE));
     let plain = Command::Reserve(Reserve { key: None, ..random.reserve() });
     let keyed = Command::Reserve(Reserve { key: Some(random.name()), ..random.reserve() });
     let of = |command| Detail::of(Want::default(), command);
@@ -396,7 +380,9 @@ fn the_options_of_a_reserve_arrive_and_the_log_has_no_wait() {
     let request = Some(v1::Request { tenant: "acme".into(), route: "chat".into(), ..Default::default() });
     let wire =
         v1::ReserveRequest { id: ReservationId(1).to_string(), attempt: 1, request, ..Default::default() };
-    let command = Command::Reserve((&wire).try_into().unwrap());
+    let with = |options: ReserveOptions| {
+        Command::Reserve(Reserve { options: options.into_shared(), ..(&wire).try_into().unwrap() })
+    };
     let wait = Some(Wait { left_ms: 5, place: Some(ReservationId(2)) });
     let waiting = || ReserveOptions { wait, ..ReserveOptions::default() };
     for options in [
@@ -406,14 +392,17 @@ fn the_options_of_a_reserve_arrive_and_the_log_has_no_wait() {
         ReserveOptions { key_only: true, ..waiting() },
         ReserveOptions { rate_tokens: Some(0), ..waiting() },
     ] {
-        let head = Head { options: options.clone().into_shared(), ..Head::default() };
+        let command = with(options.clone());
         let mut bytes = Vec::new();
-        holdfast_proto::fast::put_command(&mut bytes, &head, by_ref(&command));
+        holdfast_proto::fast::put_command(&mut bytes, &Head::default(), &command);
         let sent = v1::FastRequest::decode(&bytes[..]).unwrap().commands.remove(0);
-        assert_eq!(holdfast_proto::fast::read_command(&sent.encode_to_vec()).unwrap().head, head);
+        assert_eq!(
+            holdfast_proto::fast::read_command(&sent.encode_to_vec()).unwrap().command.as_ref(),
+            Ok(&command)
+        );
 
-        let entry = encode_entry(1, &[], [&command.clone().with_options(head.options)]);
-        let logged = command.clone().with_options(ReserveOptions { wait: None, ..options }.into_shared());
+        let entry = encode_entry(1, &[], [&command]);
+        let logged = with(ReserveOptions { wait: None, ..options });
         assert_eq!(decode_entry(entry, 1, 1).unwrap().1, [logged]);
     }
 }
@@ -427,7 +416,9 @@ fn a_next_attempt_arrives_by_both_codecs_and_changes_no_byte_of_the_log() {
     let request = Some(v1::Request { tenant: "acme".into(), route: "chat".into(), ..Default::default() });
     let wire =
         v1::ReserveRequest { id: ReservationId(1).to_string(), attempt: 1, request, ..Default::default() };
-    let command = Command::Reserve((&wire).try_into().unwrap());
+    let with = |options: ReserveOptions| {
+        Command::Reserve(Reserve { options: options.into_shared(), ..(&wire).try_into().unwrap() })
+    };
     let full = UpstreamAttempt {
         upstream: "azure".parse().unwrap(),
         route: "chat".parse().unwrap(),
@@ -441,11 +432,11 @@ fn a_next_attempt_arrives_by_both_codecs_and_changes_no_byte_of_the_log() {
         let logged = ReserveOptions { rate_tokens, ..ReserveOptions::default() };
         let options = ReserveOptions { next_attempt: Some(Box::new(attempt)), ..logged.clone() };
 
-        let head = Head { options: options.clone().into_shared(), ..Head::default() };
+        let command = with(options.clone());
         let mut bytes = Vec::new();
-        put_command(&mut bytes, &head, by_ref(&command));
+        put_command(&mut bytes, &Head::default(), &command);
         let sent = v1::FastRequest::decode(&bytes[..]).unwrap().commands.remove(0);
-        assert_eq!(read_command(&sent.encode_to_vec()).unwrap().head, head);
+        assert_eq!(read_command(&sent.encode_to_vec()).unwrap().command.as_ref(), Ok(&command));
 
         let bytes = v1::ReserveRequest {
             options: holdfast_proto::convert::commands::encode_options(Some(&options), OtherNames::none()),
@@ -456,7 +447,7 @@ fn a_next_attempt_arrives_by_both_codecs_and_changes_no_byte_of_the_log() {
             Command::try_from(&Wire::Reserve(v1::ReserveRequest::decode(&bytes[..]).unwrap())).unwrap();
         assert_eq!(read.options(), &options);
 
-        let without = command.clone().with_options(logged.into_shared());
+        let without = with(logged);
         assert_eq!(encode_entry(1, &[], [&read]), encode_entry(1, &[], [&without]));
         assert_eq!(v1::LogCommand::from(&read), v1::LogCommand::from(&without));
     }
@@ -464,19 +455,16 @@ fn a_next_attempt_arrives_by_both_codecs_and_changes_no_byte_of_the_log() {
 
 #[test]
 fn a_settlement_takes_only_rate_tokens_from_its_options() {
-    use holdfast_ledger::capacity::ReserveOptions;
-
-    let operation = "op".parse().unwrap();
-    let settle =
-        Command::Settle(Settle { id: ReservationId(1), operation, actual: Amounts::NONE, estimated: false });
+    let plain = Settle::new(ReservationId(1), "op".parse().unwrap(), Amounts::NONE);
+    let settle = Command::Settle(plain.clone());
     let options = v1::ReserveOptions { rate_tokens: Some(0), wait_ms: 5, ..Default::default() };
     let sent = v1::FastCommand { options: Some(options), ..generated(&Head::default(), &settle) };
-    let wanted = ReserveOptions::for_settlement(Some(0));
-    assert_eq!(read_command(&sent.encode_to_vec()).unwrap().head.options, wanted);
+    let wanted = Command::Settle(Settle { rate_tokens: Some(0), ..plain });
+    assert_eq!(read_command(&sent.encode_to_vec()).unwrap().command.as_ref(), Ok(&wanted));
 
     let Wire::Settle(wire) = batched(&settle) else { panic!() };
     let wire = Wire::Settle(v1::SettleRequest { rate_tokens: Some(0), ..wire });
-    assert_eq!(Command::try_from(&wire).unwrap(), settle.with_options(wanted));
+    assert_eq!(Command::try_from(&wire).unwrap(), wanted);
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn request() -> Request {
 
 #[test]
 fn reserve() {
-    let reserve = Reserve { id: ID, attempt: 2, request: request(), request_digest: [0xab; 32], key: None };
+    let reserve = Reserve { attempt: 2, ..Reserve::new(ID, [0xab; 32], request()) };
     check(
         Command::Reserve(reserve),
         "08011a6c0a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab",
@@ -64,7 +64,7 @@ fn reserve() {
 fn reserve_up_to() {
     let minimum = Amounts::NONE.with(Unit::Tokens, 200);
     let request = Request { minimum, ..request() };
-    let reserve = Reserve { id: ID, attempt: 2, request, request_digest: [0xab; 32], key: None };
+    let reserve = Reserve { attempt: 2, ..Reserve::new(ID, [0xab; 32], request) };
     check(
         Command::Reserve(reserve),
         "08011a750a730a100123456789abcdef001122334455667710021a3b0a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea0142070a05080210c8012220abababababababababababababababababababababababababababababababab",
@@ -74,7 +74,7 @@ fn reserve_up_to() {
 #[test]
 fn reserve_with_a_key() {
     let key = Some("order-7".parse().unwrap());
-    let reserve = Reserve { id: ID, attempt: 2, request: request(), request_digest: [0xab; 32], key };
+    let reserve = Reserve { attempt: 2, key, ..Reserve::new(ID, [0xab; 32], request()) };
     check(
         Command::Reserve(reserve),
         "08011a750a730a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab2a076f726465722d37",
@@ -84,7 +84,7 @@ fn reserve_with_a_key() {
 #[test]
 fn start() {
     check(
-        Command::Start(Start { id: ID, operation: "op-1".parse().unwrap() }),
+        Command::Start(Start::new(ID, "op-1".parse().unwrap())),
         "08011a1a12180a100123456789abcdef001122334455667712046f702d31",
     );
 }
@@ -93,11 +93,11 @@ fn start() {
 fn settle() {
     let actual = Amounts::NONE.with(Unit::Tokens, 200);
     check(
-        Command::Settle(Settle { id: ID, operation: "op-1".parse().unwrap(), actual, estimated: false }),
+        Command::Settle(Settle::new(ID, "op-1".parse().unwrap(), actual)),
         "08011a231a210a100123456789abcdef001122334455667712046f702d311a070a05080210c801",
     );
     check(
-        Command::Settle(Settle { id: ID, operation: "op-1".parse().unwrap(), actual, estimated: true }),
+        Command::Settle(Settle { estimated: true, ..Settle::new(ID, "op-1".parse().unwrap(), actual) }),
         "08011a251a230a100123456789abcdef001122334455667712046f702d311a070a05080210c8012001",
     );
 }
@@ -106,22 +106,19 @@ fn settle() {
 fn correct() {
     let actual = Amounts::NONE.with(Unit::Tokens, 200);
     check(
-        Command::Correct(Correct { id: ID, operation: "op-1".parse().unwrap(), actual }),
+        Command::Correct(Correct::new(ID, "op-1".parse().unwrap(), actual)),
         "08011a236a210a100123456789abcdef001122334455667712046f702d311a070a05080210c801",
     );
 }
 
 #[test]
 fn release() {
-    check(Command::Release(Release { id: ID }), "08011a1422120a100123456789abcdef0011223344556677");
+    check(Command::Release(Release::new(ID)), "08011a1422120a100123456789abcdef0011223344556677");
 }
 
 #[test]
 fn renew() {
-    check(
-        Command::Renew(Renew { id: ID, extend_ms: 60_000 }),
-        "08011a182a160a100123456789abcdef001122334455667710e0d403",
-    );
+    check(Command::Renew(Renew::new(ID, 60_000)), "08011a182a160a100123456789abcdef001122334455667710e0d403");
 }
 
 #[test]
@@ -133,6 +130,7 @@ fn lower_hold() {
             operation: "op-1".parse().unwrap(),
             amounts,
             on_budgets: Amounts::NONE,
+            caller: None,
         })
     };
     check(lower_to(200), "08011a24ea05210a100123456789abcdef001122334455667712046f702d311a070a05080210c801");
@@ -141,7 +139,7 @@ fn lower_hold() {
 
 #[test]
 fn report_unknown() {
-    let command = ReportUnknown { id: ID, operation: "op-1".parse().unwrap() };
+    let command = ReportUnknown::new(ID, "op-1".parse().unwrap());
     check(Command::ReportUnknown(command), "08011a1a32180a100123456789abcdef001122334455667712046f702d31");
 }
 
@@ -182,7 +180,12 @@ fn scope() -> FreezeScope {
 
 #[test]
 fn unfreeze() {
-    let command = Unfreeze { scope: scope(), actor: "ops".parse().unwrap(), reason: "looked into".into() };
+    let command = Unfreeze {
+        scope: scope(),
+        actor: "ops".parse().unwrap(),
+        reason: "looked into".into(),
+        labels: Default::default(),
+    };
     check(
         Command::Unfreeze(command),
         "08011a2d4a2b0a170a0461636d65120275311a046368617422056c6172676512036f70731a0b6c6f6f6b656420696e746f",
@@ -191,7 +194,12 @@ fn unfreeze() {
 
 #[test]
 fn freeze() {
-    let command = Freeze { scope: scope(), actor: "ops".parse().unwrap(), reason: "looked into".into() };
+    let command = Freeze {
+        scope: scope(),
+        actor: "ops".parse().unwrap(),
+        reason: "looked into".into(),
+        labels: Default::default(),
+    };
     check(
         Command::Freeze(command),
         "08011a2d7a2b0a170a0461636d65120275311a046368617422056c6172676512036f70731a0b6c6f6f6b656420696e746f",
@@ -280,6 +288,7 @@ fn adjust() {
             what,
             actor: "ops".parse().unwrap(),
             reason: "why".into(),
+            labels: Default::default(),
         }))
     };
     check(
@@ -407,7 +416,8 @@ fn epoch_bounds() {
 #[test]
 fn report_with_its_sender() {
     let request = Request { hold_ttl_ms: None, ..request() };
-    let report = Command::Report(Box::new(Report { id: ID, request, key: Some("k".parse().unwrap()) }));
+    let report =
+        Command::Report(Box::new(Report { key: Some("k".parse().unwrap()), ..Report::new(ID, request) }));
     check(
         report.clone(),
         "08011a48e203450a100123456789abcdef0011223344556677122e0a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a0208041a016b",
@@ -455,7 +465,7 @@ fn labels_and_amounts() {
     let labels = SentLabels { named: label("run", "r1"), of_credential: label("key", "k1") };
     let request_digest = [0xab; 32];
     check(
-        Command::Reserve(Reserve { id: ID, attempt: 2, request: request(), request_digest, key: None })
+        Command::Reserve(Reserve { attempt: 2, ..Reserve::new(ID, request_digest, request()) })
             .with_labels(labels),
         "08011a84010a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab9201090a0372756e120272319a01090a036b657912026b31",
     );
@@ -526,15 +536,14 @@ fn other_names_and_key_only() {
 
     let other_names = OtherNames::new(["smart", "big"]).unwrap();
     let options = ReserveOptions { key_only: true, ..Default::default() };
-    let reserve = Reserve { id: ID, attempt: 2, request: request(), request_digest: [0xab; 32], key: None };
+    let reserve = Reserve { attempt: 2, ..Reserve::new(ID, [0xab; 32], request()) };
     check(
-        Command::Reserve(reserve)
+        Command::Reserve(Reserve { options: options.into_shared(), ..reserve })
             .with_other_names(other_names.clone())
-            .with_options(options.into_shared())
             .sent_by(Some(&Sender::Gateway)),
         "08011a80010a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab800101ba010e2a036269672a05736d6172743001",
     );
-    let report = Command::Report(Box::new(Report { id: ID, request: request(), key: None }));
+    let report = Command::Report(Box::new(Report::new(ID, request())));
     assert_eq!(report.clone().with_other_names(OtherNames::NONE), report);
     check(
         report.with_other_names(other_names),
@@ -568,13 +577,19 @@ fn holds_on_budgets() {
         WorstCase { prompt: tokens(1), capped: tokens(2), uncapped: tokens(3), has_waited: true };
     let options =
         ReserveOptions { worst_case: Some(Box::new(worst_case)), needs_money: true, ..Default::default() };
-    let reserve = Reserve { id: ID, attempt: 2, request: request(), request_digest: [0xab; 32], key: None };
+    let reserve = Reserve { attempt: 2, ..Reserve::new(ID, [0xab; 32], request()) };
     check(
-        Command::Reserve(reserve).with_options(options.into_shared()).sent_by(Some(&Sender::Gateway)),
+        Command::Reserve(Reserve { options: options.into_shared(), ..reserve })
+            .sent_by(Some(&Sender::Gateway)),
         "08011a90010a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab800101ba011e4a1a0a060a040802100112060a04080210021a060a040802100320015001",
     );
-    let lower =
-        LowerHold { id: ID, operation: "op-1".parse().unwrap(), amounts: tokens(1), on_budgets: tokens(2) };
+    let lower = LowerHold {
+        id: ID,
+        operation: "op-1".parse().unwrap(),
+        amounts: tokens(1),
+        on_budgets: tokens(2),
+        caller: None,
+    };
     check(
         Command::LowerHold(lower),
         "08011a2bea05280a100123456789abcdef001122334455667712046f702d311a060a040802100122060a0408021002",
@@ -588,15 +603,16 @@ fn rate_tokens() {
     use prost::Message;
 
     let options = ReserveOptions { rate_tokens: Some(300), ..Default::default() };
-    let reserve = Reserve { id: ID, attempt: 2, request: request(), request_digest: [0xab; 32], key: None };
+    let reserve = Reserve { attempt: 2, ..Reserve::new(ID, [0xab; 32], request()) };
     check(
-        Command::Reserve(reserve).with_options(options.into_shared()).sent_by(Some(&Sender::Gateway)),
+        Command::Reserve(Reserve { options: options.into_shared(), ..reserve })
+            .sent_by(Some(&Sender::Gateway)),
         "08011a750a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab800101ba010338ac02",
     );
     let actual = Amounts::NONE.with(Unit::Tokens, 200);
-    let settle = Settle { id: ID, operation: "op-1".parse().unwrap(), actual, estimated: false };
+    let settle = Settle::new(ID, "op-1".parse().unwrap(), actual);
     check(
-        Command::Settle(settle).with_options(ReserveOptions::for_settlement(Some(0))),
+        Command::Settle(Settle { rate_tokens: Some(0), ..settle }),
         "08011a281a210a100123456789abcdef001122334455667712046f702d311a070a05080210c801ba01023800",
     );
     assert_eq!(

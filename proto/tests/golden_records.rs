@@ -405,9 +405,9 @@ fn adjusted() -> Arc<AdjustmentReceipt> {
         what: Adjustment::Grant(5),
         actor: "ops".parse().unwrap(),
         reason: "why".into(),
+        labels: Default::default(),
     };
     Arc::new(AdjustmentReceipt {
-        labels: Default::default(),
         command,
         unit: Unit::Tokens,
         at_ms: 6,

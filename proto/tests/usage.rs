@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::command::Correct;
 use holdfast_ledger::plan::{Price, TokenClasses};
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_ledger::usage::{Change, Content, Row, RowLeg};
@@ -64,7 +65,10 @@ fn cleaned_details_pass_the_check_and_good_ones_stay() {
                 "{error}"
             ),
         }
-        let command = Command::Tick.with_details(cleaned);
+        let command = Command::Correct(Correct {
+            details: cleaned,
+            ..Correct::new(holdfast_ledger::ReservationId(1), "op".parse().unwrap(), Amounts::NONE)
+        });
         assert_eq!(decode_entry(encode_entry(1, &[], [&command]), 1, 1).unwrap().1, [command]);
     }
     assert!(good > 0);

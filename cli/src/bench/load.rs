@@ -188,7 +188,9 @@ impl Caller {
         let id = new_id();
         let state = if self.load.mix == Mix::Started {
             self.count(
-                client.reserve_started_brief(id, self.request(tenant, HELD), operation()).await,
+                client
+                    .reserve_started_brief(Reserve::new(id, [0; 32], self.request(tenant, HELD)), operation())
+                    .await,
                 &mut last_call_end,
             )?
             .state
@@ -196,13 +198,13 @@ impl Caller {
             self.count(client.submit_brief(self.reserve(id, tenant, HELD)).await, &mut last_call_end)?.state
         };
         if self.load.mix == Mix::ReserveRelease {
-            self.count(client.submit_brief(Command::Release(Release { id })).await, &mut last_call_end)?;
+            self.count(client.submit_brief(Command::Release(Release::new(id))).await, &mut last_call_end)?;
         } else if self.load.mix != Mix::Reserve {
             if state != State::Started {
-                let start = Start { id, operation: operation() };
+                let start = Start::new(id, operation());
                 self.count(client.submit_brief(Command::Start(start)).await, &mut last_call_end)?;
             }
-            let settle = Settle { id, operation: operation(), actual, estimated: false };
+            let settle = Settle::new(id, operation(), actual);
             let answer = client.submit_brief(Command::Settle(settle)).await;
             if matches!(answer, Err(CallError::Unknown(_))) {
                 self.tally.lock().settled_unknown += 1;
@@ -233,7 +235,7 @@ impl Caller {
     fn reserve(&self, id: ReservationId, tenant: TenantId, tokens: u64) -> Command {
         // The client sets the attempt, and the member that receives the call sets the digest.
         let request = self.request(tenant, tokens);
-        Command::Reserve(Reserve { id, attempt: 1, request, request_digest: [0; 32], key: None })
+        Command::Reserve(Reserve::new(id, [0; 32], request))
     }
 
     /// Counts a call that began `at` and has just ended. Sets `at` to its end, which is the beginning of the next call.

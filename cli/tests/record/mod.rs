@@ -108,7 +108,7 @@ pub fn report_for_users(node: &Node, tenant: &str, users: u32) {
                 };
                 let id = ReservationId::from_parts(client.ledger_ms(), rand::random());
                 let client = client.clone();
-                calls.spawn(async move { client.report(&Report { id, request, key: None }).await.unwrap() });
+                calls.spawn(async move { client.report(&Report::new(id, request)).await.unwrap() });
             }
             calls.join_all().await;
         }

@@ -28,7 +28,8 @@ impl Client {
         reason: &str,
     ) -> Result<(bool, Vec<String>), CloseError> {
         let scope = FreezeScope::of_close(tenant.clone());
-        let close = Freeze { scope, actor: actor.clone(), reason: reason.to_owned() };
+        let close =
+            Freeze { scope, actor: actor.clone(), reason: reason.to_owned(), labels: Default::default() };
         let was_open = self.freeze(&close).await.map_err(CloseError::Close)?.changed;
         Ok((was_open, self.remove_keys_of(plan, tenant, actor).await.map_err(CloseError::Keys)?))
     }
@@ -59,7 +60,8 @@ impl Client {
         reason: &str,
     ) -> Result<(bool, usize), CallError> {
         let scope = FreezeScope::of_close(tenant.clone());
-        let reopening = Unfreeze { scope, actor: actor.clone(), reason: reason.to_owned() };
+        let reopening =
+            Unfreeze { scope, actor: actor.clone(), reason: reason.to_owned(), labels: Default::default() };
         let was_closed = self.unfreeze(&reopening).await?.changed;
         Ok((was_closed, self.list_freezes(Some(tenant.as_str())).await?.len()))
     }

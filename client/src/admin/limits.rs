@@ -89,30 +89,27 @@ impl Client {
 
     /// Every limit that applies to a request, where its amount comes from, what is left, and the decision. Changes nothing.
     pub async fn explain(&self, request: &Request) -> Result<v1::ExplainResponse, CallError> {
-        self.explain_with(request, None).await
+        self.explain_with(request, None, None).await
     }
 
     /// As [`Client::explain`]. With `lines`, it also tells whether the request would stop at a line or a quota.
+    /// `rate_tokens`: for gateways, what the rates would hold.
     pub async fn explain_with(
         &self,
         request: &Request,
         lines: Option<v1::ExplainLines>,
+        rate_tokens: Option<u64>,
     ) -> Result<v1::ExplainResponse, CallError> {
-        let request = request.check(&self.labels)?;
+        let request = request.check()?;
         let request = v1::ExplainRequest {
             request: Some((&request).into()),
             labels: encode_labels(&request.labels.named),
             credential_labels: encode_labels(&request.labels.of_credential),
             other_names: encode_other_names(&request.other_names),
-            rate_tokens: self.rate_tokens,
+            rate_tokens,
             lines,
             stale: self.options.stale,
         };
         self.unary(Kind::Read, request, methods::LIMITS_EXPLAIN).await
-    }
-
-    /// The labels of this handle, for a call that names a subject.
-    pub(crate) fn subject_labels(&self) -> Vec<v1::Label> {
-        encode_labels(&self.labels.all())
     }
 }

@@ -4,10 +4,12 @@
 //! calls join all pages. If an entry changes between two pages, the result may have it or not; every other entry is there once. The
 //! revision and the generation are those of the first page.
 
+use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::figures::compare_lines;
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::v1::{self, methods};
 
+use crate::Labels;
 use crate::client::Client;
 use crate::core::Kind;
 use crate::error::CallError;
@@ -74,22 +76,25 @@ impl Client {
     pub async fn statements(
         &self,
         request: v1::ListStatementsRequest,
+        labels: &Labels,
     ) -> Result<v1::ListStatementsResponse, CallError> {
         let request = &request;
-        read_all_pages(|after| async move { self.statements_page(request.clone(), &after).await }).await
+        read_all_pages(|after| async move { self.statements_page(request.clone(), labels, &after).await })
+            .await
     }
 
     /// A page of [`Client::statements`]. `after`: `next` of the page before; empty: the first page.
     pub async fn statements_page(
         &self,
         mut request: v1::ListStatementsRequest,
+        labels: &Labels,
         after: &str,
     ) -> Result<v1::ListStatementsResponse, CallError> {
         request.stale |= self.options.stale;
         let paged = v1::ListStatementsPageRequest {
             list: Some(request),
             page: self.make_page_request(after),
-            labels: self.subject_labels(),
+            labels: encode_labels(labels),
             global: false,
         };
         self.unary(Kind::Read, paged, methods::QUOTAS_LIST_STATEMENTS_PAGE).await
@@ -99,13 +104,14 @@ impl Client {
     pub async fn statements_global(
         &self,
         mut request: v1::ListStatementsRequest,
+        labels: &Labels,
     ) -> Result<v1::ListStatementsResponse, CallError> {
         request.stale |= self.options.stale;
         let fetch_page = |after: String| {
             let paged = v1::ListStatementsPageRequest {
                 list: Some(request.clone()),
                 page: self.make_page_request(&after),
-                labels: self.subject_labels(),
+                labels: encode_labels(labels),
                 global: true,
             };
             self.unary(Kind::Read, paged, methods::QUOTAS_LIST_STATEMENTS_PAGE)
@@ -119,10 +125,13 @@ impl Client {
         &self,
         tenant: &str,
         user: Option<&str>,
+        labels: &Labels,
         after: &str,
     ) -> Result<v1::GetQuotaResponse, CallError> {
-        let request =
-            v1::GetQuotaRequest { page: self.make_page_request(after), ..self.quota_request(tenant, user) };
+        let request = v1::GetQuotaRequest {
+            page: self.make_page_request(after),
+            ..self.quota_request(tenant, user, labels)
+        };
         self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA).await
     }
 
@@ -143,19 +152,26 @@ impl Client {
         user: Option<&str>,
         id: ReservationId,
     ) -> Result<v1::GetQuotaResponse, CallError> {
-        let request =
-            v1::GetQuotaRequest { reservation: Some(id.to_string()), ..self.quota_request(tenant, user) };
+        let request = v1::GetQuotaRequest {
+            reservation: Some(id.to_string()),
+            ..self.quota_request(tenant, user, &Labels::NONE)
+        };
         self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA).await
     }
 
-    pub(crate) fn quota_request(&self, tenant: &str, user: Option<&str>) -> v1::GetQuotaRequest {
+    pub(crate) fn quota_request(
+        &self,
+        tenant: &str,
+        user: Option<&str>,
+        labels: &Labels,
+    ) -> v1::GetQuotaRequest {
         let tenant = tenant.to_owned();
         let user = user.map(str::to_owned);
         v1::GetQuotaRequest {
             tenant,
             user,
             stale: self.options.stale,
-            labels: self.subject_labels(),
+            labels: encode_labels(labels),
             ..Default::default()
         }
     }

@@ -37,8 +37,9 @@ use holdfast_proto::v1::{self, methods};
 use holdfast_proto::{ErrorReason, Failure, FieldError};
 use tonic::Streaming;
 
+use crate::Command;
+use crate::Labels;
 use crate::client::Client;
-use crate::command::Command;
 use crate::core::Kind;
 use crate::error::{CallError, Unknown};
 use crate::limits::LARGE_PLAN_BYTES;
@@ -68,26 +69,32 @@ impl Client {
     /// The limits of a tenant, and of one of its users if `user` is set, with what is used and left. Joins all
     /// [pages](Client::quota_page).
     pub async fn quota(&self, tenant: &str, user: Option<&str>) -> Result<v1::GetQuotaResponse, CallError> {
-        self.read_lane_quota(tenant, user, false).await
+        self.quota_with(tenant, user, &Labels::NONE).await
     }
 
-    /// As [`Client::quota`], for the shadow lane: the dry run, in which limits count requests but refuse none. Limits
+    /// As [`Client::quota`], for the subject with these labels.
+    pub async fn quota_with(
+        &self,
+        tenant: &str,
+        user: Option<&str>,
+        labels: &Labels,
+    ) -> Result<v1::GetQuotaResponse, CallError> {
+        self.read_whole_quota(self.quota_request(tenant, user, labels)).await
+    }
+
+    /// As [`Client::quota_with`], for the shadow lane: the dry run, in which limits count requests but refuse none. Limits
     /// without any booking there are left out.
     pub async fn quota_in_shadow(
         &self,
         tenant: &str,
         user: Option<&str>,
+        labels: &Labels,
     ) -> Result<v1::GetQuotaResponse, CallError> {
-        self.read_lane_quota(tenant, user, true).await
-    }
-
-    async fn read_lane_quota(
-        &self,
-        tenant: &str,
-        user: Option<&str>,
-        shadow: bool,
-    ) -> Result<v1::GetQuotaResponse, CallError> {
-        self.read_whole_quota(v1::GetQuotaRequest { shadow, ..self.quota_request(tenant, user) }).await
+        self.read_whole_quota(v1::GetQuotaRequest {
+            shadow: true,
+            ..self.quota_request(tenant, user, labels)
+        })
+        .await
     }
 
     pub(crate) async fn watch_events(
@@ -313,20 +320,19 @@ impl Client {
 
     /// Stops admissions for a subject and route. The client does not repeat a call that may have been done.
     pub async fn freeze(&self, freeze: &Freeze) -> Result<v1::FreezeResponse, CallError> {
-        let request = v1::FreezeRequest { labels: self.subject_labels(), ..freeze.into() };
+        let request = v1::FreezeRequest::from(freeze);
         self.unary(Kind::Once, request, methods::OPERATIONS_FREEZE).await
     }
 
     /// Lifts a freeze. The client does not repeat a call that may have been done.
     pub async fn unfreeze(&self, unfreeze: &Unfreeze) -> Result<v1::UnfreezeResponse, CallError> {
-        let request = v1::UnfreezeRequest { labels: self.subject_labels(), ..unfreeze.into() };
+        let request = v1::UnfreezeRequest::from(unfreeze);
         self.unary(Kind::Once, request, methods::OPERATIONS_UNFREEZE).await
     }
 
     /// Books an adjustment. Repeating the call books nothing twice: the same id gives the same receipt.
     pub async fn adjust(&self, adjust: &Adjust) -> Result<v1::AdjustResponse, CallError> {
-        let mut request = v1::AdjustRequest::from(adjust);
-        request.subject.get_or_insert_default().labels = self.subject_labels();
+        let request = v1::AdjustRequest::from(adjust);
         self.unary(Kind::Repeatable, request, methods::OPERATIONS_ADJUST).await
     }
 

@@ -13,7 +13,7 @@ use super::engine::reports::{LostUsage, Reports};
 use super::engine::tools::misplaced_keys::check_model_is_no_key;
 use super::state::LimiterState;
 use crate::metering::{Bookkeeper, LATE_USAGE, Terms, UsageToBook};
-use crate::{Amounts, CallError, ErrorReason, Failure, FieldError, Request, SentLabels, Unit, Usage};
+use crate::{Amounts, CallError, ErrorReason, Failure, FieldError, Request, Unit, Usage};
 
 /// A request whose names are checked.
 pub(super) struct CheckedRequest {
@@ -40,7 +40,7 @@ impl CheckedRequest {
         if stated.has_id() {
             return Err(FieldError::new("id", "is chosen by the limiter; use an idempotency key instead"));
         }
-        let request = stated.check(&SentLabels::NONE)?;
+        let request = stated.check()?;
         if let Some(model) = &request.model {
             check_model_is_no_key(model.as_str())?;
         }

@@ -11,7 +11,7 @@ use holdfast_proto::ledger::cache::prefetch_shared;
 use holdfast_proto::ledger::command::Release;
 
 use super::{Call, Kind, Reply, Step};
-use crate::command::Command;
+use crate::Command;
 use crate::error::{CallError, verdict_to_error};
 
 /// What the driver does next.
@@ -105,7 +105,7 @@ impl CommandCall {
         if self.closes
             && let Some(id) = self.command.reservation()
         {
-            return Cow::Owned(Command::Release(Release { id }));
+            return Cow::Owned(Command::Release(Release::new(id)));
         }
         Cow::Borrowed(self.command())
     }

@@ -8,7 +8,7 @@ use holdfast_proto::ledger::command::{Correct, Release, Renew, ReportUnknown, Se
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::{Amounts, ReservationId};
 
-use crate::command::Command;
+use crate::Command;
 
 /// A reservation as of its latest answer.
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ impl Held {
     /// the reservation may be started.
     pub fn start(&mut self, operation: OperationId) -> Command {
         self.operation = Some(operation.clone());
-        Command::Start(Start { id: self.id(), operation })
+        Command::Start(Start::new(self.id(), operation))
     }
 
     /// The command that ends the reservation with what was used.
@@ -70,22 +70,22 @@ impl Held {
 
     /// The command that corrects an estimated settlement.
     pub fn correct(&self, actual: Amounts) -> Result<Command, FieldError> {
-        Ok(Command::Correct(Correct { id: self.id(), operation: self.operation()?, actual }))
+        Ok(Command::Correct(Correct::new(self.id(), self.operation()?, actual)))
     }
 
     /// The command that reports the usage as unknown.
     pub fn report_unknown(&self) -> Result<Command, FieldError> {
-        Ok(Command::ReportUnknown(ReportUnknown { id: self.id(), operation: self.operation()? }))
+        Ok(Command::ReportUnknown(ReportUnknown::new(self.id(), self.operation()?)))
     }
 
     /// The command that ends the reservation without any usage.
     pub fn release(&self) -> Command {
-        Command::Release(Release { id: self.id() })
+        Command::Release(Release::new(self.id()))
     }
 
     /// The command that sets the end of the hold, or the usage deadline, to `extend_ms` from now.
     pub fn renew(&self, extend_ms: u64) -> Command {
-        Command::Renew(Renew { id: self.id(), extend_ms })
+        Command::Renew(Renew::new(self.id(), extend_ms))
     }
 
     /// Records the answer to one of these commands.
@@ -118,7 +118,7 @@ impl Held {
     }
 
     fn make_settle_command(&self, actual: Amounts, estimated: bool) -> Result<Command, FieldError> {
-        Ok(Command::Settle(Settle { id: self.id(), operation: self.operation()?, actual, estimated }))
+        Ok(Command::Settle(Settle { estimated, ..Settle::new(self.id(), self.operation()?, actual) }))
     }
 
     fn operation(&self) -> Result<OperationId, FieldError> {

@@ -14,7 +14,7 @@ use holdfast_proto::ledger::{Amounts, ReservationId};
 use holdfast_proto::{ErrorReason, Failure, FieldError};
 
 use super::{CommandCall, Held, Next, Reply};
-use crate::command::Command;
+use crate::Command;
 use crate::error::CallError;
 use crate::limits::BACKOFF_MAX_MS;
 
@@ -158,7 +158,7 @@ impl Life {
         let release = match (&self.stage, &self.hold) {
             // The reservation may have another id, if an earlier reserve had the same idempotency key.
             (Stage::Held, Some(hold)) => hold.release(),
-            (Stage::Reserving | Stage::Held, _) => Command::Release(Release { id: self.id }),
+            (Stage::Reserving | Stage::Held, _) => Command::Release(Release::new(self.id)),
             _ => return LifeStep::Idle,
         };
         self.enter_stage(Stage::Releasing, release, now_ms)

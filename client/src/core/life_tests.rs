@@ -33,7 +33,7 @@ fn begin() -> (Life, LifeStep) {
     let request = request();
     let request_digest = request.digest();
     let id = ReservationId::from_parts(1, 7);
-    Life::begin(Reserve { id, attempt: 0, key: None, request, request_digest }, CALL_MS, 0)
+    Life::begin(Reserve { attempt: 0, ..Reserve::new(id, request_digest, request) }, CALL_MS, 0)
 }
 
 fn decided(state: State) -> Option<Decided> {

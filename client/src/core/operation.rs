@@ -11,7 +11,7 @@ use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::{Amounts, ReservationId, Unit};
 use holdfast_proto::{ErrorReason, Failure};
 
-use crate::command::Command;
+use crate::Command;
 use crate::error::CallError;
 
 /// What the answer to a reserve means for a gateway.
@@ -172,7 +172,7 @@ impl Operation {
                 self.stage = Stage::Starting;
                 let id = self.id;
                 let operation = self.name.clone();
-                OperationStep::Submit(Box::new(Command::Start(Start { id, operation })))
+                OperationStep::Submit(Box::new(Command::Start(Start::new(id, operation))))
             }
         }
     }
@@ -182,7 +182,7 @@ impl Operation {
         self.stage = Stage::Settling(end);
         let OperationEnd { actual, estimated } = end;
         let operation = self.name.clone();
-        let settle = Settle { id: self.id, operation, actual, estimated };
+        let settle = Settle { estimated, ..Settle::new(self.id, operation, actual) };
         OperationStep::WriteAndSubmit(end, Box::new(Command::Settle(settle)))
     }
 

@@ -13,7 +13,7 @@ fn unavailable(reason: ErrorReason) -> CallError {
 }
 
 fn unknown() -> CallError {
-    let start = Command::Start(Start { id: ID, operation: "op".parse().unwrap() });
+    let start = Command::Start(Start::new(ID, "op".parse().unwrap()));
     CallError::Unknown(Box::new(Unknown { command: Some(start), attempts: 1, why: "lost".into() }))
 }
 

@@ -15,7 +15,7 @@ use holdfast_proto::ledger::{Amounts, ReservationId};
 use holdfast_proto::{ErrorReason, Failure};
 
 use super::OperationEnd;
-use crate::command::Command;
+use crate::Command;
 use crate::error::CallError;
 
 /// Brings one operation to an end that the ledger confirms.
@@ -98,7 +98,7 @@ impl Reconcile {
             Some(ended) if ended.used_something() => {
                 let id = self.id;
                 let operation = self.operation.clone();
-                self.submit(Stage::Start, Command::Start(Start { id, operation }))
+                self.submit(Stage::Start, Command::Start(Start::new(id, operation)))
             }
             Some(ended) => self.settle(*ended),
         }
@@ -115,7 +115,7 @@ impl Reconcile {
             (Stage::Correcting, Some(actual)) => {
                 let id = self.id;
                 let operation = self.operation.clone();
-                self.submit(Stage::Correct, Command::Correct(Correct { id, operation, actual }))
+                self.submit(Stage::Correct, Command::Correct(Correct::new(id, operation, actual)))
             }
             (Stage::Correcting, None) => ReconcileStep::End(Reconciled::Unknown),
             (_, actual) => {
@@ -158,11 +158,11 @@ impl Reconcile {
         match (self.stage, state) {
             // The start never arrived, so the reservation is released.
             (Stage::Settle, Some(State::Reserved | State::Expiring)) => {
-                self.submit(Stage::Release, Command::Release(Release { id: self.id }))
+                self.submit(Stage::Release, Command::Release(Release::new(self.id)))
             }
             // A reserve that also starts the operation may still be on its way. The release closes the id.
             (Stage::Settle, _) if failure.reason == ErrorReason::NotFound && !has_run => {
-                self.submit(Stage::Release, Command::Release(Release { id: self.id }))
+                self.submit(Stage::Release, Command::Release(Release::new(self.id)))
             }
             (Stage::Release, _) if is_soon_valid(self.id, &failure) => ReconcileStep::End(Reconciled::Later),
             // The start arrived after all, so settle again.
@@ -188,7 +188,10 @@ impl Reconcile {
     fn settle(&mut self, OperationEnd { actual, estimated }: OperationEnd) -> ReconcileStep {
         let id = self.id;
         let operation = self.operation.clone();
-        self.submit(Stage::Settle, Command::Settle(Settle { id, operation, actual, estimated }))
+        self.submit(
+            Stage::Settle,
+            Command::Settle(Settle { estimated, ..Settle::new(id, operation, actual) }),
+        )
     }
 
     fn submit(&mut self, stage: Stage, command: Command) -> ReconcileStep {

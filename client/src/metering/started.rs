@@ -92,7 +92,7 @@ impl OpenBooking for ClientHold {
 impl ClientHold {
     fn report_in_background(&self, unheld: UnheldUsage) {
         // The ledger has admitted this request, so its names are valid.
-        let Ok(request) = self.request.check(&self.client.labels) else {
+        let Ok(request) = self.request.check() else {
             return;
         };
         let key =

@@ -29,12 +29,11 @@ impl UnheldUsage {
         Some(UnheldUsage { used, details })
     }
 
-    /// Books it without a journal. `client` has the labels of `request`.
+    /// Books it without a journal.
     pub(super) async fn report(self, client: Client, request: Request, key: Option<IdempotencyKey>) {
         let id = ReservationId::from_parts(client.ledger_ms(), rand::random());
         let request = Request { amounts: self.used, minimum: Amounts::NONE, hold_ttl_ms: None, ..request };
-        let report = Report { id, request, key };
-        let client = client.with_details(crate::usage::details(self.details));
+        let report = Report { key, details: crate::usage::details(self.details), ..Report::new(id, request) };
         for tries_left in (0..TRIES).rev() {
             match client.report(&report).await {
                 Ok(_) => return,

@@ -12,8 +12,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use crate::Command;
 use crate::client::{Client, Core};
-use crate::command::Command;
 use crate::core::OperationEnd;
 use crate::error::CallError;
 use crate::limits::{ABANDONED_AT_ONCE_MAX, ABANDONED_MAX, ABANDONED_PAUSE};
@@ -114,14 +114,14 @@ async fn try_to_end(
 ) -> Result<(), CallError> {
     let id = dropped.id;
     let released = core
-        .run(options, None, Command::Release(Release { id }).into(), 0, AnswerSelection::changes_only())
+        .run(options, None, Command::Release(Release::new(id)).into(), 0, AnswerSelection::changes_only())
         .await;
     if !released.as_ref().is_err_and(is_started) {
         return released.map(drop);
     }
     let Some(operation) = dropped.operation.clone() else { return released.map(drop) };
     let OperationEnd { actual, estimated } = dropped.end;
-    let settle = Command::Settle(Settle { id, operation, actual, estimated });
+    let settle = Command::Settle(Settle { estimated, ..Settle::new(id, operation, actual) });
     core.run(options, None, settle.into(), 0, AnswerSelection::changes_only()).await.map(drop)
 }
 

@@ -5,15 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_proto::convert::answers::{Decided, Done};
-use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::capacity::ReserveOptions;
-use holdfast_proto::ledger::command::{self, Reserve, Start};
+use holdfast_proto::ledger::command::{Reserve, Start};
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::{ErrorReason, FieldError};
 use tokio::time::Instant;
 
+use crate::Command;
 use crate::client::Client;
-use crate::command::Command;
 use crate::core::Waiter;
 use crate::error::CallError;
 use crate::reserve::abandoned::UndoGuard;
@@ -37,7 +36,7 @@ impl Client {
     /// - *Unknown*: it may be held. Pass the error to [`Client::resolve`], or [`Client::release`] the id.
     pub async fn reserve(&self, request: Request) -> Result<Reservation, CallError> {
         if !request.wait.is_zero() {
-            return Box::pin(self.reserve_in_line(&request, None)).await;
+            return Box::pin(self.reserve_in_line(request, None)).await;
         }
         self.reserve_with_optional_start(&request, None).await
     }
@@ -61,7 +60,7 @@ impl Client {
     ) -> Result<Reservation, CallError> {
         let operation: OperationId = parse_name("operation", operation.as_ref())?;
         if !request.wait.is_zero() {
-            return Box::pin(self.reserve_in_line(&request, Some(operation))).await;
+            return Box::pin(self.reserve_in_line(request, Some(operation))).await;
         }
         self.reserve_and_start(&request, operation).await
     }
@@ -69,7 +68,7 @@ impl Client {
     /// Asks until the request is admitted, or refused for good.
     async fn reserve_in_line(
         &self,
-        request: &Request,
+        mut request: Request,
         start: Option<OperationId>,
     ) -> Result<Reservation, CallError> {
         if request.has_id() {
@@ -85,10 +84,10 @@ impl Client {
         );
         loop {
             let options = ReserveOptions { wait: waiter.ask(now_ms()), ..ReserveOptions::default() };
-            let client = self.clone().with_reserve_options(options.into_shared());
+            request.options = options.into_shared();
             let answer = match &start {
-                Some(operation) => client.reserve_and_start(request, operation.clone()).await,
-                None => client.reserve_with_optional_start(request, None).await,
+                Some(operation) => self.reserve_and_start(&request, operation.clone()).await,
+                None => self.reserve_with_optional_start(&request, None).await,
             };
             let pause_ms = match &answer {
                 Err(CallError::Rejected(failure)) => waiter.on_refusal(failure, now_ms()),
@@ -114,7 +113,7 @@ impl Client {
         // has chosen may also be started with another operation, and then the ledger refuses this start.
         let id = reservation.detach().id;
         let undo = UndoGuard::new(self, id, Some(operation.clone()));
-        match self.with_remaining_deadline(began).submit(Command::Start(Start { id, operation })).await {
+        match self.with_remaining_deadline(began).submit(Command::Start(Start::new(id, operation))).await {
             Ok(decided) => {
                 undo.disarm();
                 Ok(self.adopt(decided)?.with_requested_id(id))
@@ -130,7 +129,7 @@ impl Client {
     }
 
     /// As [`Client::reserve_started`], for programs that keep ids and operations themselves. The answer is that of
-    /// [`Client::submit_brief`]. `id` must be new, with a time from [`Client::ledger_ms`].
+    /// [`Client::submit_brief`]. The id must be new, with a time from [`Client::ledger_ms`].
     ///
     /// Look at the answer's state. If it is RESERVED, the member has not started the reservation: submit the start yourself.
     ///
@@ -138,17 +137,10 @@ impl Client {
     /// As [`Client::reserve`]. If the outcome is *unknown*, the reservation may be started.
     pub fn reserve_started_brief(
         &self,
-        id: ReservationId,
-        request: command::Request,
+        reserve: Reserve,
         operation: OperationId,
     ) -> impl Future<Output = Result<Brief, CallError>> {
-        let reserve = Arc::new(Command::Reserve(Reserve {
-            id,
-            attempt: 1,
-            request,
-            request_digest: [0; 32],
-            key: None,
-        }));
+        let reserve = Arc::new(Command::Reserve(reserve));
         async move {
             let clock = &self.core().clock;
             let sent_ms = self.local_time_ms();
@@ -195,7 +187,7 @@ impl Client {
         let clock = &self.core().clock;
         let sent_ms = self.local_time_ms();
         let (id, command) = {
-            let reserve = request.to_reserve(&self.labels, clock.at(sent_ms), rand::random())?;
+            let reserve = request.to_reserve(clock.at(sent_ms), rand::random())?;
             (reserve.id, Arc::new(Command::Reserve(reserve)))
         };
         let answer = self.run(command, 0, AnswerSelection::whole_receipt(start)).await;

@@ -7,13 +7,13 @@ use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::convert::commands::encode_sender;
 use holdfast_proto::ledger::command::{Correct, LowerHold, Reserve, Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;
-use holdfast_proto::ledger::{Amounts, ReservationId};
+use holdfast_proto::ledger::{Amounts, Details, ReservationId};
 use holdfast_proto::v1::{self, methods};
 use holdfast_proto::{ErrorReason, FieldError};
 use tokio::time::Instant;
 
+use crate::Command;
 use crate::client::Client;
-use crate::command::Command;
 use crate::core::Kind;
 use crate::error::{CallError, Unknown};
 use crate::reserve::request::parse_name;
@@ -43,7 +43,7 @@ impl Client {
         let began = Instant::now();
         let id = reserve.id;
         let command = Command::Reserve(reserve);
-        let selection = AnswerSelection::whole_receipt(start).with_handle_settings(self);
+        let selection = AnswerSelection::whole_receipt(start).with_sender_of(self);
         let decided = self.core().run(&self.options, self.pinned(), command.into(), 0, selection).await?;
         let (Some(operation), Done::Receipt(receipt)) = (start, &decided.done) else { return Ok(decided) };
         // An earlier request may have used the same idempotency key. The receipt then has that request's id and operation.
@@ -51,7 +51,7 @@ impl Client {
             return Ok(decided);
         }
         // The member has only reserved.
-        let start = Command::Start(Start { id, operation: operation.clone() });
+        let start = Command::Start(Start::new(id, operation.clone()));
         match self
             .with_remaining_deadline(began)
             .submit(start.clone())
@@ -78,17 +78,30 @@ impl Client {
         id: ReservationId,
         actual: Amounts,
         estimated: bool,
+        details: &Details,
     ) -> Result<Decided, CallError> {
         self.submit_with_operation(id, |operation| {
-            Command::Settle(Settle { id, operation, actual, estimated })
+            Command::Settle(Settle {
+                estimated,
+                details: details.clone(),
+                ..Settle::new(id, operation, actual)
+            })
         })
         .await
     }
 
     /// Corrects an estimated settlement, as [`Reservation::correct`](crate::Reservation::correct) does. Finds out with which
     /// operation the reservation was started.
-    pub async fn correct_by_id(&self, id: ReservationId, actual: Amounts) -> Result<Decided, CallError> {
-        self.submit_with_operation(id, |operation| Command::Correct(Correct { id, operation, actual })).await
+    pub async fn correct_by_id(
+        &self,
+        id: ReservationId,
+        actual: Amounts,
+        details: &Details,
+    ) -> Result<Decided, CallError> {
+        self.submit_with_operation(id, |operation| {
+            Command::Correct(Correct { details: details.clone(), ..Correct::new(id, operation, actual) })
+        })
+        .await
     }
 
     /// Lowers what a started reservation holds to at most `amounts`, without ending it. Units that are absent stay as they are.

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_proto::ledger::answer::{Receipt, State, Tier};
+use holdfast_proto::ledger::command::{Correct, ReportUnknown, Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::shadow::ShadowDecision;
 use holdfast_proto::ledger::{Amounts, Details, ReservationId};
 use holdfast_proto::v1;
 
+use crate::Command;
 use crate::client::{Client, as_ms};
-use crate::command::Command;
 use crate::core::{Held, LetGo};
 use crate::error::CallError;
 use crate::reserve::request::parse_name;
@@ -37,6 +38,7 @@ pub struct Reservation {
     /// Boxed, since guards move through many futures.
     hold: Box<Held>,
     quota: Vec<v1::QuotaLine>,
+    details: Details,
     is_new: bool,
     /// Whether the guard was given up: dropping it does nothing.
     let_go: bool,
@@ -44,7 +46,14 @@ pub struct Reservation {
 
 impl Reservation {
     pub(crate) fn new(client: Client, receipt: Receipt, revision: u64, quota: Vec<v1::QuotaLine>) -> Self {
-        Reservation { client, hold: Held::new(receipt, revision).into(), quota, is_new: false, let_go: false }
+        Reservation {
+            client,
+            hold: Held::new(receipt, revision).into(),
+            quota,
+            details: Details::NONE,
+            is_new: false,
+            let_go: false,
+        }
     }
 
     /// Records the id that this guard's own reserve call used.
@@ -111,9 +120,10 @@ impl Reservation {
         self.submit(command.into()).await
     }
 
-    /// Sets the details of its settlement or correction, for the usage record. See [`Client::with_details`].
+    /// Sets the details of its settlement or correction, for the usage record. Make them with
+    /// [`usage::details`](crate::usage::details).
     pub fn set_details(&mut self, details: Details) {
-        self.client.details = details;
+        self.details = details;
     }
 
     /// Ends the reservation with what was used. Unused amounts are given back; an overrun is booked in full.
@@ -161,8 +171,17 @@ impl Reservation {
         self.receipt().clone()
     }
 
-    async fn submit(&mut self, command: Arc<Command>) -> Result<&Receipt, CallError> {
-        let named = command.operation().cloned();
+    async fn submit(&mut self, mut command: Arc<Command>) -> Result<&Receipt, CallError> {
+        if !self.details.is_empty() {
+            Arc::make_mut(&mut command).set_details(self.details.clone());
+        }
+        let named = match &*command {
+            Command::Start(Start { operation, .. })
+            | Command::Settle(Settle { operation, .. })
+            | Command::Correct(Correct { operation, .. })
+            | Command::ReportUnknown(ReportUnknown { operation, .. }) => Some(operation.clone()),
+            _ => None,
+        };
         let mut answer = self.client.run(command, 0, AnswerSelection::changes_only()).await?;
         if !answer.quota.is_empty() {
             self.quota = std::mem::take(&mut answer.quota);

@@ -1,9 +1,11 @@
 //! Requests for capacity.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_proto::FieldError;
 use holdfast_proto::ledger::answer::LABEL_NAMES_FIELD;
+use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::ids::IdError;
 use holdfast_proto::ledger::labels::LabelError;
 use holdfast_proto::ledger::{Amounts, Labels, OtherNames, ReservationId, SentLabels, Unit, command};
@@ -29,6 +31,7 @@ pub struct Request {
     idempotency_key: Option<String>,
     hold_ttl: Option<Duration>,
     pub(crate) wait: Duration,
+    pub(crate) options: Option<Arc<ReserveOptions>>,
     labels: Vec<(String, String)>,
     credential_labels: Vec<(String, String)>,
 }
@@ -174,26 +177,24 @@ impl Request {
         self.id.is_some()
     }
 
-    /// The labels of the request and those of a handle.
-    fn merge_labels(&self, of_handle: &SentLabels) -> Result<SentLabels, FieldError> {
-        let join = |field: &str, own: &[(String, String)], others: &Labels| {
-            if own.is_empty() {
-                return Ok(others.clone());
+    fn check_labels(&self) -> Result<SentLabels, FieldError> {
+        let check = |field: &str, labels: &[(String, String)]| {
+            if labels.is_empty() {
+                return Ok(Labels::NONE);
             }
-            let own = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-            Labels::new(own.chain(others.iter())).map_err(|error| {
+            Labels::new(labels.iter().map(|(name, value)| (name.as_str(), value.as_str()))).map_err(|error| {
                 let has_wrong_name = field == "labels" && !matches!(error, LabelError::Value(..));
                 FieldError::new(if has_wrong_name { LABEL_NAMES_FIELD } else { field }, error.to_string())
             })
         };
         Ok(SentLabels {
-            named: join("labels", &self.labels, &of_handle.named)?,
-            of_credential: join("credential_labels", &self.credential_labels, &of_handle.of_credential)?,
+            named: check("labels", &self.labels)?,
+            of_credential: check("credential_labels", &self.credential_labels)?,
         })
     }
 
-    /// The request for the ledger. It also gets the labels of a handle.
-    pub(crate) fn check(&self, labels_of_handle: &SentLabels) -> Result<command::Request, FieldError> {
+    /// The request for the ledger.
+    pub(crate) fn check(&self) -> Result<command::Request, FieldError> {
         Ok(command::Request {
             tenant: parse_name("tenant", &self.tenant)?,
             user: parse_optional_name("user", self.user.as_deref())?,
@@ -201,7 +202,7 @@ impl Request {
             model: parse_optional_name("model", self.model.as_deref())?,
             region: parse_optional_name("region", self.region.as_deref())?,
             other_names: self.other_names.clone(),
-            labels: self.merge_labels(labels_of_handle)?,
+            labels: self.check_labels()?,
             amounts: self.amounts,
             minimum: self.minimum,
             hold_ttl_ms: self.hold_ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
@@ -209,17 +210,17 @@ impl Request {
     }
 
     /// The reserve command. `now_ms` and `random` make up the id if none is set.
-    pub(crate) fn to_reserve(
-        &self,
-        labels_of_handle: &SentLabels,
-        now_ms: u64,
-        random: u128,
-    ) -> Result<command::Reserve, FieldError> {
-        let request = self.check(labels_of_handle)?;
+    pub(crate) fn to_reserve(&self, now_ms: u64, random: u128) -> Result<command::Reserve, FieldError> {
+        let request = self.check()?;
         let id = self.id.unwrap_or_else(|| ReservationId::from_parts(now_ms, random));
         // The member computes the digest; this one is not sent.
         let key = parse_optional_name("idempotency_key", self.idempotency_key.as_deref())?;
-        Ok(command::Reserve { id, attempt: 0, request, request_digest: [0; 32], key })
+        Ok(command::Reserve {
+            attempt: 0,
+            key,
+            options: self.options.clone(),
+            ..command::Reserve::new(id, [0; 32], request)
+        })
     }
 }
 
@@ -241,6 +242,7 @@ impl From<command::Request> for Request {
             idempotency_key: None,
             hold_ttl: request.hold_ttl_ms.map(Duration::from_millis),
             wait: Duration::ZERO,
+            options: None,
             labels: list(&request.labels.named),
             credential_labels: list(&request.labels.of_credential),
             other_names: request.other_names,

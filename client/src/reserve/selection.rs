@@ -1,16 +1,13 @@
 //! Selects the data that a call requests in its answer.
 //!
-//! A call gets either the whole receipt, or only the changed fields, which is cheaper. The same value also carries what
-//! is sent together with the command, such as its sender.
-
-use std::sync::Arc;
+//! A call gets either the whole receipt, or only the changed fields, which is cheaper. The same value also carries the
+//! sender of the command.
 
 use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::fast::{FastAnswer, FastDone, Heard, read_answer};
-use holdfast_proto::ledger::capacity::ReserveOptions;
+use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
-use holdfast_proto::ledger::{Details, ReservationId};
 use tokio::sync::oneshot::error::RecvError;
 
 use crate::client::Client;
@@ -26,12 +23,6 @@ pub(crate) struct AnswerSelection<T> {
     pub(crate) start: Option<OperationId>,
     /// Who sends the command.
     pub(crate) by: Option<Sender>,
-    /// For a settlement or a correction: its details.
-    pub(crate) details: Details,
-    /// For a reserve: its options.
-    pub(crate) options: Option<Arc<ReserveOptions>>,
-    /// For a settlement: what its rates book.
-    pub(crate) rate_tokens: Option<u64>,
     /// Reads an answer about the reservation. `None` if the answer lacks something.
     take: fn(FastAnswer, ReservationId) -> Option<T>,
 }
@@ -39,58 +30,28 @@ pub(crate) struct AnswerSelection<T> {
 impl AnswerSelection<Decided> {
     /// Asks for the whole receipt.
     pub(crate) fn whole_receipt(start: Option<&OperationId>) -> Self {
-        AnswerSelection {
-            receipt: true,
-            start: start.cloned(),
-            by: None,
-            details: Details::NONE,
-            options: None,
-            rate_tokens: None,
-            take: FastAnswer::into_decided,
-        }
+        AnswerSelection { receipt: true, start: start.cloned(), by: None, take: FastAnswer::into_decided }
     }
 }
 
 impl AnswerSelection<FastAnswer> {
     /// Asks only for the fields that the caller cannot know.
     pub(crate) fn changes_only() -> Self {
-        AnswerSelection {
-            receipt: false,
-            start: None,
-            by: None,
-            details: Details::NONE,
-            options: None,
-            rate_tokens: None,
-            take: |answer, _| Some(answer),
-        }
+        AnswerSelection { receipt: false, start: None, by: None, take: |answer, _| Some(answer) }
     }
 }
 
 impl AnswerSelection<Brief> {
     /// As [`AnswerSelection::changes_only`], for callers without an earlier receipt.
     pub(crate) fn brief(start: Option<OperationId>) -> Self {
-        AnswerSelection {
-            receipt: false,
-            start,
-            by: None,
-            details: Details::NONE,
-            options: None,
-            rate_tokens: None,
-            take: |answer, id| Some(Brief::new(id, answer)),
-        }
+        AnswerSelection { receipt: false, start, by: None, take: |answer, id| Some(Brief::new(id, answer)) }
     }
 }
 
 impl<T> AnswerSelection<T> {
-    /// Adds the sender and the details of a handle.
-    pub(crate) fn with_handle_settings(self, client: &Client) -> Self {
-        AnswerSelection {
-            by: client.sender.clone(),
-            details: client.details.clone(),
-            options: client.reserve_options.clone(),
-            rate_tokens: client.rate_tokens,
-            ..self
-        }
+    /// Adds the sender of a handle.
+    pub(crate) fn with_sender_of(self, client: &Client) -> Self {
+        AnswerSelection { by: client.sender.clone(), ..self }
     }
 
     /// The reply to an attempt, with the payload of [`Reply::Done`].

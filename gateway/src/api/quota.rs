@@ -148,10 +148,10 @@ pub(super) async fn document(
     after: Option<&str>,
 ) -> Result<Quota, ErrorAnswer> {
     let user = user.map(UserId::as_str);
-    let client = api.client.with_fast_failure().with_labels(labels);
+    let client = api.client.with_fast_failure();
     let quota = match after {
-        Some(after) => client.quota_page(tenant.as_str(), user, after).await,
-        None => client.quota(tenant.as_str(), user).await,
+        Some(after) => client.quota_page(tenant.as_str(), user, &labels, after).await,
+        None => client.quota_with(tenant.as_str(), user, &labels).await,
     };
     let mut quota = quota.map_err(convert_call_error)?;
     let policy = api.admission.policy();

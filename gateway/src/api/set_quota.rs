@@ -98,12 +98,7 @@ pub(super) async fn post(
     let labels = labels_to_read(&api, &caller, set.labels).await?;
 
     // Find the limit in the current quota, and check that it allows this change.
-    let quota = api
-        .client
-        .with_labels(labels.clone())
-        .quota(tenant.as_str(), None)
-        .await
-        .map_err(convert_call_error)?;
+    let quota = api.client.quota_with(tenant.as_str(), None, &labels).await.map_err(convert_call_error)?;
     let row = find_row(&quota.lines, set.limit_id.as_deref(), &labels)?;
     if set.used.is_some() && row.epoch_start_ms.is_none() {
         let detail = format!("{} is not a total: you can set `limit`, but not `used`", row.limit_id);
@@ -125,8 +120,8 @@ pub(super) async fn post(
         set_limit(&client, &tenant, &limit, &labels, amount, actor).await.map_err(convert_change_error)?;
     }
     if let Some(used) = set.used {
-        let client = client.with_labels(labels.clone());
-        let booked = set_used(&client, &tenant, limit.clone(), used, actor.clone(), set.reason).await;
+        let booked =
+            set_used(&client, &tenant, limit.clone(), &labels, used, actor.clone(), set.reason).await;
         booked.map_err(|error| match new_limit {
             Some(_) => partial_change_error(&limit, &error),
             None => convert_change_error(error),
@@ -262,14 +257,22 @@ async fn set_used(
     client: &Client,
     tenant: &TenantId,
     limit: LimitId,
+    labels: &Labels,
     used: u64,
     actor: ActorName,
     reason: String,
 ) -> Result<(), CallError> {
     let id = AdjustmentId::from_parts(client.ledger_ms(), rand::random());
     let what = Adjustment::SetUsed(used);
-    let adjust =
-        Adjust { id, lineage: Arc::new(lineage(tenant, limit)), epoch_start_ms: None, what, actor, reason };
+    let adjust = Adjust {
+        id,
+        lineage: Arc::new(lineage(tenant, limit)),
+        epoch_start_ms: None,
+        what,
+        actor,
+        reason,
+        labels: labels.clone(),
+    };
     client.adjust(&adjust).await.map(drop)
 }
 

@@ -209,7 +209,7 @@ impl Trial<'_> {
         lines: Option<v1::ExplainLines>,
     ) -> Result<v1::ExplainResponse, CallError> {
         let lines = lines.filter(|_| self.is_thorough);
-        self.client.clone().with_rate_tokens(rate_tokens).explain_with(&request.clone().into(), lines).await
+        self.client.explain_with(&request.clone().into(), lines, rate_tokens).await
     }
 }
 

@@ -69,7 +69,7 @@ pub async fn above_a_wider_budget(
     let global_budgets = list_wider_budgets(plan, limit).filter(|wider| wider.scope.level == Level::Global);
     for names in global_budgets.map(|wider| &wider.labels).collect::<BTreeSet<_>>() {
         let keyed = group_labels.filter(|name| names.iter().any(|key| key == name));
-        rows.extend(client.with_labels(keyed).quota_global().await.into_iter().flat_map(|quota| quota.lines));
+        rows.extend(client.quota_global(&keyed).await.into_iter().flat_map(|quota| quota.lines));
     }
 
     // Find the smallest wider budget that is below the new amount.
@@ -109,7 +109,7 @@ pub async fn about_new_key(client: &Client, plan: &Plan, key: &Key) -> Vec<Strin
 async fn check_earlier_spending(client: &Client, plan: &Plan, key: &Key) -> Option<String> {
     let tenant = key.holder.tenant()?;
     let id = key.id.as_str();
-    let quota = client.with_labels(Labels::new([(KEY, id)]).ok()?).quota(tenant.as_str(), None).await.ok()?;
+    let quota = client.quota_with(tenant.as_str(), None, &Labels::new([(KEY, id)]).ok()?).await.ok()?;
     quota.lines.iter().filter(|row| row.used > 0).find_map(|row| {
         let limit = plan.limits.iter().find(|limit| limit.id.as_str() == row.limit_id)?;
         let is_limited = row.limit.is_some() || key.amounts.iter().any(|(id, _)| *id == limit.id);

@@ -152,7 +152,7 @@ async fn find_empty_budget(client: &Client, plan: &Plan, key: &v1::CredentialEnt
     }
     let labels =
         decode_labels("labels", &key.labels).ok()?.joined(&Labels::new([(KEY, key.id.as_str())]).ok()?);
-    let quota = client.with_labels(labels).quota(key.tenant.as_deref()?, key.user.as_deref()).await.ok()?;
+    let quota = client.quota_with(key.tenant.as_deref()?, key.user.as_deref(), &labels).await.ok()?;
     let mut empty = quota
         .lines
         .iter()
@@ -175,8 +175,9 @@ pub fn warn_of_period(plan: &Plan, after: &v1::QuotaLine) -> Option<String> {
 
 /// A warning if models are still frozen for the same callers after an unfreeze. One of them may be a name
 /// of the unfrozen model, such as an alias that only the gateways know, or its listed name in an earlier plan.
-pub async fn warn_after_unfreeze(client: &Client, lifted: &FreezeScope) -> Option<String> {
-    let Ok(quota) = client.quota(lifted.tenant.as_str(), lifted.user.as_ref().map(UserId::as_str)).await
+pub async fn warn_after_unfreeze(client: &Client, lifted: &FreezeScope, labels: &Labels) -> Option<String> {
+    let Ok(quota) =
+        client.quota_with(lifted.tenant.as_str(), lifted.user.as_ref().map(UserId::as_str), labels).await
     else {
         return Some(
             "the remaining freezes could not be read, so a model may still have a freeze on this route"

@@ -82,7 +82,12 @@ impl Site {
             model: Some(model.parse().unwrap()),
             ..FreezeScope::of_route("acme".parse().unwrap(), None, "all".parse().unwrap())
         };
-        let freeze = Freeze { scope, actor: "test".parse().unwrap(), reason: "test".into() };
+        let freeze = Freeze {
+            scope,
+            actor: "test".parse().unwrap(),
+            reason: "test".into(),
+            labels: Default::default(),
+        };
         self.world.ledger.freeze(&freeze).await.unwrap();
     }
 }

@@ -24,7 +24,12 @@ fn scope(route: &str, user: Option<&str>) -> FreezeScope {
 async fn freeze(world: &World, scope: FreezeScope) {
     world
         .ledger
-        .freeze(&Freeze { scope, actor: "test".parse().unwrap(), reason: "test".into() })
+        .freeze(&Freeze {
+            scope,
+            actor: "test".parse().unwrap(),
+            reason: "test".into(),
+            labels: Default::default(),
+        })
         .await
         .unwrap();
 }
@@ -63,7 +68,12 @@ async fn a_lifted_freeze_and_that_of_a_colleague_refuse_nobody_else() {
     freeze(&world, scope("shard", Some("eve"))).await;
     let entries = start_with_shards(&world).await;
     entries.until_metric("holdfast_gateway_freezes", 2).await;
-    let lift = Unfreeze { scope: scope("open", None), actor: "test".parse().unwrap(), reason: "test".into() };
+    let lift = Unfreeze {
+        scope: scope("open", None),
+        actor: "test".parse().unwrap(),
+        reason: "test".into(),
+        labels: Default::default(),
+    };
     world.ledger.unfreeze(&lift).await.unwrap();
     entries.until_metric("holdfast_gateway_freezes", 1).await;
     world.cluster.stop(0);

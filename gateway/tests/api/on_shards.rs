@@ -48,7 +48,7 @@ pub async fn warm(world: &World, entry: &RunningGateway) -> u64 {
 
 /// Whether nothing can be reserved under an id any more. A start tells this and has no effect.
 pub async fn is_closed(world: &World, id: ReservationId) -> bool {
-    let start = Command::Start(Start { id, operation: operation_of(id).unwrap() });
+    let start = Command::Start(Start::new(id, operation_of(id).unwrap()));
     let answer = world.ledger.submit(start).await;
     matches!(answer, Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::WrongState)
 }

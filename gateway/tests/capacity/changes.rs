@@ -128,7 +128,8 @@ async fn a_freeze_ends_a_wait_at_a_quota() {
     until_waiting(&world, "a", 1).await;
 
     let scope = FreezeScope::of_route("acme".parse().unwrap(), None, "all".parse().unwrap());
-    let freeze = Freeze { scope, actor: "test".parse().unwrap(), reason: "test".into() };
+    let freeze =
+        Freeze { scope, actor: "test".parse().unwrap(), reason: "test".into(), labels: Default::default() };
     world.ledger.freeze(&freeze).await.unwrap();
     assert_frozen(&chat.expect_status(429).await);
     until_waiting(&world, "a", 0).await;

@@ -56,7 +56,7 @@ pub fn name_upstream(name: &'static str) -> impl Fn(&mut GatewayConfig) {
 /// Waits until a quota holds this amount. `None`: any amount.
 pub async fn read_quota(world: &World, id: &str, held: Option<u64>) -> v1::QuotaLine {
     eventually("the quota holds the expected amount", async || {
-        let lines = world.ledger.quota_global().await.unwrap().lines;
+        let lines = world.ledger.quota_global(&Default::default()).await.unwrap().lines;
         lines.into_iter().find(|line| line.limit_id == id && held.is_none_or(|held| line.held == held))
     })
     .await

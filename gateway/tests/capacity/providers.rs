@@ -80,7 +80,7 @@ async fn a_quota_books_what_its_provider_counts() {
     let booked = async |model: &str, orders: Value| {
         gateway.chat("acme", json!({"model": model, "max_tokens": 100, "metadata": orders})).await;
         eventually("the attempt is settled", async || {
-            let lines = world.ledger.quota_global().await.unwrap().lines;
+            let lines = world.ledger.quota_global(&Default::default()).await.unwrap().lines;
             Some(10_000 - lines.iter().find(|line| line.limit_id == model && line.held == 0)?.remaining?)
         })
         .await

@@ -94,8 +94,13 @@ async fn a_key_sees_no_figures_of_another_key() {
     let gateway = world.gateway("a", |_| {}).await;
     let id = with(200, &reserve(&world, &gateway, &other, r#"{"run":"r1"}"#).await)["id"].clone();
     let scope = FreezeScope::of_route("acme".parse().unwrap(), None, "all".parse().unwrap());
-    let freeze = Freeze { scope, actor: "test".parse().unwrap(), reason: "leaked".into() };
-    world.ledger.with_labels(labels(&[("key", "other")])).freeze(&freeze).await.unwrap();
+    let freeze = Freeze {
+        scope,
+        actor: "test".parse().unwrap(),
+        reason: "leaked".into(),
+        labels: labels(&[("key", "other")]),
+    };
+    world.ledger.freeze(&freeze).await.unwrap();
     let get = async |key: &str, path: &str| send(&gateway, key, "GET", path, &[], "").await;
 
     let quota = with(200, &get(&own, "/api/quota/acme").await);
@@ -138,7 +143,7 @@ async fn an_operator_sets_the_limit_and_the_usage_of_a_run() {
         (&line["labels"], &line["limit"], &line["used"]),
         (&json!({"run": "r1"}), &json!(9), &json!(4))
     );
-    let other = world.ledger.with_labels(labels(&[("run", "r2")])).quota("acme", None).await.unwrap();
+    let other = world.ledger.quota_with("acme", None, &labels(&[("run", "r2")])).await.unwrap();
     assert!(other.lines.iter().any(|line| line.limit_id == "run" && (line.limit, line.used) == (Some(2), 0)));
     with(200, &set(json!({"tenantId": "acme", "labels": {"key": "k"}, "used": 3})).await);
     assert_eq!(taken(&world, "key", &[("key", "k")]).await, 3);

@@ -34,7 +34,7 @@ async fn company_department_team_person_key_model_and_run_bind_in_one_reservatio
     let world = World::new(&plan_with("", 0)).await;
     let key = key(&world, "laptop", "acme/ada", KeyOptions::default()).await;
     let gateways = [world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await];
-    let of_request = world.ledger.with_labels(labels(&[("key", "laptop"), ("run", "r1")]));
+    let of_request = labels(&[("key", "laptop"), ("run", "r1")]);
     let mut admitted = 0;
     for (room, (narrowest, _)) in (11..).zip(LEVELS) {
         admitted += room;
@@ -52,8 +52,8 @@ async fn company_department_team_person_key_model_and_run_bind_in_one_reservatio
         let receipt = gateways[0].get(&format!("/v1/reservations/{id}"), &[]).await.document();
         assert_eq!(receipt["legs"].as_array().unwrap().len(), LEVELS.len());
         let lines = eventually("nothing is held any more", async || {
-            let mut lines = world.ledger.quota_global().await.unwrap().lines;
-            lines.extend(of_request.quota("acme", Some("ada")).await.unwrap().lines);
+            let mut lines = world.ledger.quota_global(&Default::default()).await.unwrap().lines;
+            lines.extend(world.ledger.quota_with("acme", Some("ada"), &of_request).await.unwrap().lines);
             lines.iter().all(|line| line.held == 0).then_some(lines)
         })
         .await;

@@ -91,7 +91,7 @@ async fn set_amount(world: &World, limit: &str, tenant: Option<&str>, of: Pairs<
 
 /// What is used or held of a limit of the tenant `acme`.
 async fn taken(world: &World, limit: &str, of: Pairs<'_>) -> u64 {
-    let quota = world.ledger.with_labels(labels(of)).quota("acme", None).await.unwrap();
+    let quota = world.ledger.quota_with("acme", None, &labels(of)).await.unwrap();
     let line = quota.lines.iter().find(|line| line.limit_id == limit).unwrap();
     line.used + line.held
 }

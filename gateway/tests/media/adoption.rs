@@ -110,7 +110,7 @@ async fn real_usage_corrects_an_estimate() {
     drop(gateway);
     for receipt in running(&world).await {
         let (id, operation) = (receipt.id, receipt.operation.unwrap());
-        let guess = Settle { id, operation, actual: Amounts::NONE, estimated: true };
+        let guess = Settle { estimated: true, ..Settle::new(id, operation, Amounts::NONE) };
         world.ledger.submit(Command::Settle(guess)).await.unwrap();
         assert!(receipt.reserved.get(Unit::Micros) > Some(10 * LARGE));
     }

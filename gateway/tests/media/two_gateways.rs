@@ -237,7 +237,12 @@ async fn nothing_refuses_a_cancel() {
             let path = begin(&gateways, (&tenant, kind), slow(kind)).await;
             if tenant == name {
                 let scope = FreezeScope::of_route(name.parse().unwrap(), None, "all".parse().unwrap());
-                let freeze = Freeze { scope, actor: "ops".parse().unwrap(), reason: "leaked".into() };
+                let freeze = Freeze {
+                    scope,
+                    actor: "ops".parse().unwrap(),
+                    reason: "leaked".into(),
+                    labels: Default::default(),
+                };
                 world.ledger.freeze(&freeze).await.unwrap();
             }
             let cancelled = send(&gateways, &tenant, "POST", &format!("{path}/cancel")).await;
@@ -259,7 +264,12 @@ async fn a_frozen_tenant_repeats_a_cancel_only_a_few_times() {
     let scope = FreezeScope::of_route("acme".parse().unwrap(), None, "all".parse().unwrap());
     world
         .ledger
-        .freeze(&Freeze { scope, actor: "ops".parse().unwrap(), reason: "leaked".into() })
+        .freeze(&Freeze {
+            scope,
+            actor: "ops".parse().unwrap(),
+            reason: "leaked".into(),
+            labels: Default::default(),
+        })
         .await
         .unwrap();
     for path in paths {

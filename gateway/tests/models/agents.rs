@@ -159,7 +159,12 @@ async fn agents_that_repeat_every_429_get_402_if_waiting_does_not_help() {
     let scope = FreezeScope::of_route("frozen".parse().unwrap(), None, "all".parse().unwrap());
     world
         .ledger
-        .freeze(&Freeze { scope, actor: "ops".parse().unwrap(), reason: "leaked".into() })
+        .freeze(&Freeze {
+            scope,
+            actor: "ops".parse().unwrap(),
+            reason: "leaked".into(),
+            labels: Default::default(),
+        })
         .await
         .unwrap();
     let ask = async |gateway: &RunningGateway, tenant: &str, agent: &str| {

@@ -203,7 +203,12 @@ async fn freeze(world: &World, model: &str) {
     };
     world
         .ledger
-        .freeze(&Freeze { scope, actor: "test".parse().unwrap(), reason: "test".into() })
+        .freeze(&Freeze {
+            scope,
+            actor: "test".parse().unwrap(),
+            reason: "test".into(),
+            labels: Default::default(),
+        })
         .await
         .unwrap();
 }

@@ -37,7 +37,8 @@ async fn freeze(world: &World, tenant: &str, route: &str, model: &str) {
         model: Some(model.parse().unwrap()),
         ..FreezeScope::of_route(tenant.parse().unwrap(), None, route.parse().unwrap())
     };
-    let freeze = Freeze { scope, actor: "test".parse().unwrap(), reason: "test".into() };
+    let freeze =
+        Freeze { scope, actor: "test".parse().unwrap(), reason: "test".into(), labels: Default::default() };
     world.ledger.freeze(&freeze).await.unwrap();
 }
 

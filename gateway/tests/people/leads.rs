@@ -29,7 +29,15 @@ fn amount(subject: impl Into<LineageId>, amount: u64) -> SetAmount {
 fn adjustment(client: &Client, subject: LineageKey, what: Adjustment) -> Adjust {
     let (id, actor) =
         (AdjustmentId::from_parts(client.ledger_ms(), rand::random()), "somebody-else".parse().unwrap());
-    Adjust { id, lineage: Arc::new(subject), epoch_start_ms: None, what, actor, reason: "a test".into() }
+    Adjust {
+        id,
+        lineage: Arc::new(subject),
+        epoch_start_ms: None,
+        what,
+        actor,
+        reason: "a test".into(),
+        labels: Default::default(),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,12 +162,13 @@ async fn a_lead_lifts_no_freeze_of_an_operator() {
         scope: FreezeScope::of_route(tenant.parse().unwrap(), user.parse().ok(), "all".parse().unwrap()),
         actor: "oidc:lea".parse().unwrap(),
         reason: "a test".into(),
+        labels: Default::default(),
     };
-    let lift = |Freeze { scope, actor, reason }| Unfreeze { scope, actor, reason };
+    let lift = |Freeze { scope, actor, reason, labels }| Unfreeze { scope, actor, reason, labels };
     assert_denied(lea.freeze(&freeze("beta", "bob")).await, "do not lead");
     assert_denied(lea.unfreeze(&lift(freeze("beta", "bob"))).await, "do not lead");
     assert_denied(lea.freeze(&freeze("acme", "")).await, "whole tenant");
-    assert!(lea.with_labels(label("key", "k1")).freeze(&freeze("acme", "")).await.unwrap().changed);
+    assert!(lea.freeze(&Freeze { labels: label("key", "k1"), ..freeze("acme", "") }).await.unwrap().changed);
     assert!(lea.freeze(&freeze("acme", "ada")).await.unwrap().changed);
     assert!(lea.unfreeze(&lift(freeze("acme", "ada"))).await.unwrap().changed);
 
@@ -201,19 +210,19 @@ async fn the_lead_of_a_group_sees_its_tenants_as_long_as_they_are_in_it() {
     let events = gia.events(0, false, None).next().await.unwrap().unwrap();
     assert_eq!(events.iter().map(|event| event.tenant()).collect::<BTreeSet<_>>(), ["acme", "beta"].into());
 
-    let of_group = |name: &str| gia.with_labels(label("department", name));
-    let lines = of_group("research").quota_global().await.unwrap().lines;
+    let of_group = async |name: &str| gia.quota_global(&label("department", name)).await;
+    let lines = of_group("research").await.unwrap().lines;
     assert_eq!(
         lines.iter().map(|line| (&*line.limit_id, line.used)).collect::<Vec<_>>(),
         [("department", 2)]
     );
-    assert_eq!(gia.top("person", Some("beta"), 5).await.unwrap().subjects, 1);
-    assert_denied(of_group("sales").quota_global().await, "all tenants");
-    assert_denied(gia.quota_global().await, "all tenants");
+    assert_eq!(gia.top("person", Some("beta"), &Labels::NONE, 5).await.unwrap().subjects, 1);
+    assert_denied(of_group("sales").await, "all tenants");
+    assert_denied(gia.quota_global(&Labels::NONE).await, "all tenants");
     assert_denied(gia.quota("shop", Some("sam")).await, "single user");
     assert_denied(gia.set_amount(&amount(subject("person", "shop", "gia"), 10)).await, "do not lead");
     for tenant in [None, Some("shop"), Some("nobody")] {
-        assert_denied(gia.top("person", tenant, 5).await, "lead");
+        assert_denied(gia.top("person", tenant, &Labels::NONE, 5).await, "lead");
         assert_denied(gia.unknowns(tenant, None).await, "lead");
         assert_denied(gia.open_reservations_page(tenant, "").await, "lead");
     }

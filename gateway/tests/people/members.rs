@@ -37,7 +37,7 @@ async fn the_token_and_all_keys_of_a_member_share_one_budget() {
     let made = events.iter().filter(|event| event.kind == "CREDENTIAL_SET");
     assert_eq!(made.map(|event| event.actor()).collect::<Vec<_>>(), [name, name]);
     // The token counts as a key.
-    let quota = zoe.with_labels(label("key", name)).quota("acme", None).await.unwrap();
+    let quota = zoe.quota_with("acme", None, &label("key", name)).await.unwrap();
     assert_eq!(quota.lines.iter().find(|line| line.limit_id == "key").unwrap().used, 1);
 
     let mut rotated = key("laptop").set;
@@ -128,12 +128,9 @@ async fn a_member_sees_no_neighbour() {
     for id in ["k1-acme-bob", "k1-beta-ada", "none"] {
         assert_denied(ada.credential(id).await, "no key with this name");
         assert_denied(ada.remove_credential(&removal(id)).await, "no key with this name");
-        assert_denied(
-            ada.with_labels(label("key", id)).quota("acme", Some("ada")).await,
-            "another credential",
-        );
+        assert_denied(ada.quota_with("acme", Some("ada"), &label("key", id)).await, "another credential");
     }
-    ada.with_labels(label("key", "k1-acme-ada")).quota("acme", Some("ada")).await.unwrap();
+    ada.quota_with("acme", Some("ada"), &label("key", "k1-acme-ada")).await.unwrap();
     assert!(ada.remove_credential(&removal("k1-acme-ada")).await.unwrap().changed);
 
     let rows = ada.usage_page(v1::ListUsageRequest::default()).await.unwrap().rows;
@@ -146,15 +143,15 @@ async fn a_member_sees_no_neighbour() {
             user: Some(user.into()),
             ..Default::default()
         };
-        assert_denied(ada.statements(of_other).await, "");
+        assert_denied(ada.statements(of_other, &Default::default()).await, "");
     }
     let explained = ada.explain(&Request::new("acme", "chat").user("ada").tokens(1)).await.unwrap();
     let limits: Vec<_> =
         explained.limits.iter().map(|limit| &*limit.subject.as_ref().unwrap().limit).collect();
     assert_eq!(limits, ["team", "person", "person-tokens", "key"]);
-    assert_denied(ada.with_labels(label("department", "research")).quota_global().await, "all tenants");
+    assert_denied(ada.quota_global(&label("department", "research")).await, "all tenants");
     assert_denied(ada.plan(None).await, "has the role member");
-    assert_denied(ada.top("person", Some("acme"), 5).await, "has the role member");
+    assert_denied(ada.top("person", Some("acme"), &Default::default(), 5).await, "has the role member");
     assert!(ada.upgrade_status().await.unwrap().members.is_empty());
 }
 

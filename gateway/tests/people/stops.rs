@@ -78,7 +78,7 @@ async fn ways_in(
         ('u', http("POST", "/v1/usage", json!({"id": id(), "route": "later", "used": {"tokens": 1}})).await),
         ('a', made.status.is_success()),
         ('g', port.reserve(reserve).await.is_ok()),
-        ('r', node.report(&Report { id: new_id(world), request: report, key: None }).await.is_ok()),
+        ('r', node.report(&Report::new(new_id(world), report)).await.is_ok()),
         ('q', node.quota(tenant, Some(user)).await.is_ok()),
     ];
     ways.iter().filter(|(_, is_open)| *is_open).map(|(letter, _)| letter).collect()

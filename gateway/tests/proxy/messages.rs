@@ -131,7 +131,12 @@ async fn a_freeze_blames_no_limit() {
     let world = World::new(&plan("", TOKENS)).await;
     let gateway = world.gateway("a", both).await;
     let scope = FreezeScope::of_route("acme".parse().unwrap(), None, "all".parse().unwrap());
-    let freeze = Freeze { scope, actor: "ops".parse().unwrap(), reason: "not paid".into() };
+    let freeze = Freeze {
+        scope,
+        actor: "ops".parse().unwrap(),
+        reason: "not paid".into(),
+        labels: Default::default(),
+    };
     world.ledger.freeze(&freeze).await.unwrap();
     for refused in [gateway.chat("acme", json!({})).await, ask(&gateway, "acme", json!({})).await] {
         let error = &refused.document()["error"];

@@ -87,15 +87,14 @@ mod tests {
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         };
-        let reserve = Reserve { id, attempt: 1, request_digest: request.digest(), request, key: None };
+        let reserve = Reserve::new(id, request.digest(), request);
         let first = vec![
             Command::PublishPlan(publish),
             Command::Reserve(reserve),
-            Command::Start(Start { id, operation: operation() }),
-            Command::ReportUnknown(ReportUnknown { id, operation: operation() }),
+            Command::Start(Start::new(id, operation())),
+            Command::ReportUnknown(ReportUnknown::new(id, operation())),
         ];
-        let settle =
-            Command::Settle(Settle { id, operation: operation(), actual: Amounts::NONE, estimated: false });
+        let settle = Command::Settle(Settle::new(id, operation(), Amounts::NONE));
         let (mut book, mut entries) = (Book::new(), Vec::new());
         for (after_ms, commands) in [(0, first)].into_iter().chain(ends_after_ms.map(|ms| (ms, vec![settle])))
         {

@@ -185,7 +185,7 @@ impl Call {
     /// Whether `command` is the command of this call on the reservation `id`. Ignores the attempt number, since a retry is the
     /// same call.
     pub fn asks_for(&self, id: &str, command: &Command) -> bool {
-        match (self, command.plain()) {
+        match (self, command) {
             (Call::Reserve { tenant, user, route, amounts, minimum, key, .. }, Command::Reserve(reserve)) => {
                 reserve.id.to_string() == id
                     && reserve.request.tenant.as_str() == tenant

@@ -66,7 +66,7 @@ impl Run {
     pub fn reserve(&mut self, request: Request) -> Reserve {
         self.made += 1;
         let id = ReservationId::from_parts(self.now_ms, self.made);
-        Reserve { id, attempt: 1, request, request_digest: [7; 32], key: None }
+        Reserve::new(id, [7; 32], request)
     }
 
     /// Lets time pass, with the ticks that a leader proposes each minute.

@@ -12,16 +12,17 @@ use crate::book::{Book, CountChange, has_matching_scope};
 use crate::event::EventKind;
 use crate::exact::Exact;
 use crate::ids::{AdjustmentId, ReservationId};
-use crate::labels::{Labels, LineageId};
+use crate::labels::LineageId;
 use crate::plan::Limit;
 use crate::record::{Lane, Leg, Lineage, LineageKey};
 use crate::rules::{ADJUSTMENT_KEYS, Need};
 use crate::usage::{Booking, BookingKind, Change, Details, Who};
 
 impl Book {
-    pub(super) fn apply_adjust(&mut self, adjust: &Adjust, labels: &Labels) -> Result<Answer, Refusal> {
+    pub(super) fn apply_adjust(&mut self, adjust: &Adjust) -> Result<Answer, Refusal> {
+        let labels = &adjust.labels;
         if let Some(known) = self.adjustments.get(&adjust.id) {
-            if adjust.repeats(&known.receipt.command) && known.receipt.labels == *labels {
+            if adjust.repeats(&known.receipt.command) {
                 return Ok(Answer::Adjusted(Arc::clone(&known.receipt)));
             }
             return Err(Refusal::AdjustmentConflict);
@@ -41,7 +42,6 @@ impl Book {
         lineage.note_debt(debt_before, self.header.generation);
         let receipt = Arc::new(AdjustmentReceipt {
             command: adjust.clone(),
-            labels: labels.clone(),
             unit: lineage.unit,
             at_ms: self.header.clock_ms,
             revision: self.header.revision,

@@ -6,23 +6,19 @@ use std::sync::Arc;
 
 use crate::answer::{Answer, Correction, Estimate, Refusal};
 use crate::apply::CommandOutcome;
-use crate::apply::context::CommandContext;
 use crate::apply::settle::{check_reserved, state_after_settlement};
 use crate::book::{Book, BookReservation, Withheld, keep_largest_debt};
-use crate::command::Correct;
+use crate::command::{Correct, Report};
 use crate::dispute::Excess;
 use crate::exact::Exact;
 use crate::record::Leg;
+use crate::rules::CORRECTED_RESTS;
 use crate::unit::{Amounts, Unit};
 use crate::usage::Details;
 use crate::usage::reversal::Obstacle;
 
 impl Book {
-    pub(super) fn apply_correct(
-        &mut self,
-        correct: &Correct,
-        context: &CommandContext<'_>,
-    ) -> Result<CommandOutcome, Refusal> {
+    pub(super) fn apply_correct(&mut self, correct: &Correct) -> Result<CommandOutcome, Refusal> {
         let (row_index, row) = self.require_reservation(correct.id)?;
         self.check_operation(&row, &correct.operation)?;
         let state = self.current_state(&row);
@@ -32,7 +28,7 @@ impl Book {
             return Err(Refusal::Conflict { state });
         }
         let actual = corrected_amounts(&row, &ended.actual, &correct.actual)?;
-        self.correct_usage(row_index, row, actual, context.details)
+        self.correct_usage(row_index, row, actual, &correct.details)
     }
 
     /// Replaces the usage of a reservation that has ended.
@@ -59,7 +55,11 @@ impl Book {
             None => {}
         }
         // After an operator's refund, the usage cannot be corrected.
-        if self.reversals.contains_key(&row.id) {
+        let has_late_refund = || {
+            self.header.rules_version >= CORRECTED_RESTS
+                && self.reversals.contains_key(&Report::late_id(row.id))
+        };
+        if self.reversals.contains_key(&row.id) || has_late_refund() {
             return Err(Refusal::Reversal(Obstacle::Final(state)));
         }
         let mut legs = self.touch_legs(&row)?;

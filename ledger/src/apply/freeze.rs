@@ -12,9 +12,9 @@ use crate::record::{self, FreezeCause, FreezeKind, FreezeScope};
 use crate::rules::FREEZE_KINDS;
 
 impl Book {
-    pub(super) fn apply_freeze(&mut self, freeze: &Freeze, labels: Labels) -> Result<Answer, Refusal> {
-        self.check_freeze(&freeze.scope, &labels)?;
-        let Freeze { scope, actor, reason } = freeze.clone();
+    pub(super) fn apply_freeze(&mut self, freeze: &Freeze) -> Result<Answer, Refusal> {
+        self.check_freeze(&freeze.scope, &freeze.labels)?;
+        let Freeze { scope, actor, reason, labels } = freeze.clone();
         let changed = self.insert_freeze(record::Freeze {
             scope: scope.clone(),
             labels: labels.clone(),

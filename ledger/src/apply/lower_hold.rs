@@ -6,7 +6,7 @@ use crate::apply::CommandOutcome;
 use crate::book::{Book, BookReservation, MissingEpochBounds};
 use crate::capacity::BudgetHold;
 use crate::exact::Exact;
-use crate::ids::{OperationId, ReservationId};
+use crate::ids::{OperationId, ReservationId, TenantId};
 use crate::rules::{BUDGET_HOLDS, LOWERED_HOLDS, Need, needs_version};
 use crate::unit::{Amounts, Unit};
 
@@ -21,6 +21,8 @@ pub struct LowerHold {
     pub amounts: Amounts,
     /// What a [`BudgetHold`] may keep, in the units in which that is more than `amounts`.
     pub on_budgets: Amounts,
+    /// See [`Command::caller`](crate::Command::caller).
+    pub caller: Option<TenantId>,
 }
 
 impl LowerHold {

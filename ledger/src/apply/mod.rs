@@ -5,13 +5,12 @@
 
 use crate::adjust::Adjust;
 use crate::answer::{Answer, Refusal, State};
-use crate::apply::context::{CommandContext, Shortcuts};
+use crate::apply::shortcuts::Shortcuts;
 use crate::book::{Book, BookReservation, IdRow, MissingEpochBounds};
-use crate::capacity::ReserveOptions;
 use crate::command::{
     AdvanceWebhook, Correct, Freeze, PublishPlan, Release, RemoveCredential, Renew, Report, ReportUnknown,
-    Reserve, ResolveUnknown, RollBack, Sender, SetCredential, SetKey, SetTenant, SetWebhook, Settle, Start,
-    Unfreeze, UnreadablePlan,
+    Reserve, ResolveUnknown, RollBack, SetCredential, SetKey, SetTenant, SetWebhook, Settle, Start, Unfreeze,
+    UnreadablePlan,
 };
 use crate::credential::SetKeyExpiry;
 use crate::dispute::ResolveDispute;
@@ -25,18 +24,17 @@ use crate::registry::WriteEntry;
 use crate::rules::{
     ACT_EVENTS, CEILING_REFUSALS, DISPUTES, KEY_OPTIONS, LABELS_NEED, MEMBER_CHANGES, Need, RECORD_NEED,
     REFUNDS, REGISTRY, SENDERS, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_freeze,
-    need_of_holder, need_of_shards, need_of_webhook, needs_version,
+    need_of_holder, need_of_rate_tokens, need_of_shards, need_of_webhook, needs_version,
 };
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
 use crate::traffic::ReportTraffic;
+use crate::usage::AddRuns;
 use crate::usage::reversal::Reverse;
-use crate::usage::{AddRuns, Details};
 
 mod add_runs;
 mod adjust;
 mod advance_webhook;
 mod close_shard;
-pub(crate) mod context;
 mod correct;
 mod freeze;
 mod issue_shard;
@@ -66,6 +64,7 @@ mod set_tenant_labels;
 mod set_webhook;
 mod settle;
 mod shadow;
+pub(crate) mod shortcuts;
 mod start;
 mod table;
 mod tick;
@@ -78,21 +77,26 @@ pub use older_freezes::PERSON_REASON;
 
 // `table.rs` explains the entries. Who may send a command is in `proto/src/access.rs`.
 table::commands! {
-    |book, it, context, shortcuts|
+    |book, it, shortcuts|
     /// Hold amounts on every limit that applies, or on none.
     Reserve(Reserve) {
-        apply: book.apply_reserve(it, context, shortcuts), needs: None, actor: None, reservation: it.id, cost: 2,
+        apply: book.apply_reserve(it, shortcuts), needs: None, actor: None, reservation: it.id, cost: 2,
     }
     /// RESERVED → STARTED, binding an operation id.
     Start(Start) {
         apply: book.apply_start(it, shortcuts), needs: None, actor: None, reservation: it.id, cost: 0,
     }
     /// End a started reservation with its actual amounts.
-    Settle(Settle) { apply: book.apply_settle(it, context), needs: None, actor: None, reservation: it.id }
+    Settle(Settle) {
+        apply: book.apply_settle(it),
+        needs: it.rate_tokens.and_then(|_| need_of_rate_tokens()),
+        actor: None,
+        reservation: it.id,
+    }
     /// End a reservation that was not started, or leave a tombstone for an id that the book does not know.
-    Release(Release) { apply: book.apply_release(it, context), needs: None, actor: None, reservation: it.id }
+    Release(Release) { apply: book.apply_release(it), needs: None, actor: None, reservation: it.id }
     /// Replace the usage of an estimated settlement by that of the operation's receipt, once.
-    Correct(Correct) { apply: book.apply_correct(it, context), needs: None, actor: None, reservation: it.id }
+    Correct(Correct) { apply: book.apply_correct(it), needs: None, actor: None, reservation: it.id }
     /// Extend the hold TTL or the usage deadline.
     Renew(Renew) { apply: book.apply_renew(it), needs: None, actor: None, reservation: it.id }
     /// Lower what a started reservation holds, without ending it.
@@ -108,11 +112,11 @@ table::commands! {
     }
     /// An operator says what an operation with unknown usage used: USAGE_UNKNOWN ends.
     ResolveUnknown(ResolveUnknown) {
-        apply: book.apply_resolve_unknown(it, context), needs: None, actor: Some(&mut it.actor), reservation: it.id,
+        apply: book.apply_resolve_unknown(it), needs: None, actor: Some(&mut it.actor), reservation: it.id,
     }
     /// Book usage that happened without a hold, whatever is left.
     Report(Box<Report>) {
-        apply: book.apply_report(it, context),
+        apply: book.apply_report(it),
         needs: needs_version(USAGE_REPORTS, "a report of usage"),
         actor: None,
         reservation: it.id,
@@ -148,19 +152,19 @@ table::commands! {
     }
     /// An operator stops admissions for a subject, on one route or on all.
     Freeze(Freeze) {
-        apply: book.apply_freeze(it, context.labels.all()),
+        apply: book.apply_freeze(it),
         needs: need_of_freeze(it.scope.kind),
         actor: Some(&mut it.actor),
     }
     /// Lift a freeze.
     Unfreeze(Unfreeze) {
-        apply: Ok(book.apply_unfreeze(it, context.labels.all())),
+        apply: Ok(book.apply_unfreeze(it)),
         needs: need_of_freeze(it.scope.kind),
         actor: Some(&mut it.actor),
     }
     /// Book an operator's adjustment.
     Adjust(Box<Adjust>) {
-        apply: book.apply_adjust(it, &context.labels.all()), needs: None, actor: Some(&mut it.actor),
+        apply: book.apply_adjust(it), needs: None, actor: Some(&mut it.actor),
     }
     /// Take back a booking, whole or in part.
     Reverse(Box<Reverse>) {
@@ -279,23 +283,21 @@ impl Book {
         if let Some(refusal) = self.check_rules(command) {
             return Answer::Refused(refusal).into();
         }
-        // Nodes of earlier releases ignore the labels of a credential, so all nodes do until their version is active.
-        if self.header.rules_version < SENDERS && !command.labels().is_empty() {
-            return self.apply_command(&command.clone().with_labels(SentLabels::NONE), shortcuts);
+        // Earlier rules ignore the sender and the labels of a credential.
+        if self.header.rules_version < SENDERS
+            && (command.sender().is_some() || !command.request_labels().is_empty())
+        {
+            return self
+                .apply_command(&command.clone().sent_by(None).with_labels(SentLabels::NONE), shortcuts);
         }
-        let (command, context) = CommandContext::unpack(command, self.header.rules_version);
-        if context.caller().is_some() && self.changes_gateway_reservation(command) {
+        if command.caller().is_some() && self.changes_gateway_reservation(command) {
             return Answer::Refused(Refusal::RunByGateway).into();
         }
-        self.dispatch(command, &context, shortcuts).unwrap_or_else(|refusal| Answer::Refused(refusal).into())
+        self.dispatch(command, shortcuts).unwrap_or_else(|refusal| Answer::Refused(refusal).into())
     }
 
-    /// Whether a command would change a reservation whose request a gateway runs itself. No caller may do that. A reserve or a
-    /// report with such an id is only a repeat.
+    /// Whether a command would change a reservation whose request a gateway runs itself. No caller may do that.
     fn changes_gateway_reservation(&self, command: &Command) -> bool {
-        if matches!(command, Command::Reserve(_) | Command::Report(_)) {
-            return false;
-        }
         let found = command.reservation().and_then(|id| self.find_by_id(id));
         matches!(found, Some(IdRow::Reservation(row_index)) if self.reservations.get(row_index).is_run_by_gateway())
     }

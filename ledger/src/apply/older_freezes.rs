@@ -23,8 +23,8 @@ impl Book {
 
     /// The commands for single routes that stand for a freeze or an unfreeze of all routes. `None`: propose the command as it is.
     pub fn split_by_route(&self, command: &Command) -> Option<Vec<Command>> {
-        let (Command::Freeze(command::Freeze { scope, actor, reason })
-        | Command::Unfreeze(Unfreeze { scope, actor, reason })) = command.plain()
+        let (Command::Freeze(command::Freeze { scope, actor, reason, labels })
+        | Command::Unfreeze(Unfreeze { scope, actor, reason, labels })) = command
         else {
             return None;
         };
@@ -33,10 +33,15 @@ impl Book {
         }
         let on = |route| FreezeScope { route, kind: FreezeKind::Ordinary, ..scope.clone() };
         let unfreeze = |route| {
-            Command::Unfreeze(Unfreeze { scope: on(route), actor: actor.clone(), reason: reason.clone() })
+            Command::Unfreeze(Unfreeze {
+                scope: on(route),
+                actor: actor.clone(),
+                reason: reason.clone(),
+                labels: labels.clone(),
+            })
         };
         let mut parts = Vec::new();
-        if matches!(command.plain(), Command::Freeze(_)) {
+        if matches!(command, Command::Freeze(_)) {
             let reason =
                 if scope.kind == FreezeKind::Close { format!("{CLOSED}{reason}") } else { reason.clone() };
             for route in &self.plan()?.plan.routes {
@@ -45,6 +50,7 @@ impl Book {
                     scope,
                     actor: actor.clone(),
                     reason: reason.clone(),
+                    labels: labels.clone(),
                 }));
             }
         } else {
@@ -58,7 +64,7 @@ impl Book {
                 parts.push(unfreeze(scope.route.clone()));
             }
         }
-        Some(parts.into_iter().map(|part| part.with_labels(command.labels().clone())).collect())
+        Some(parts)
     }
 
     /// Replaces the freezes of each close and of each person with one freeze of that kind.

@@ -3,23 +3,19 @@
 
 use crate::answer::{Answer, Refusal, State};
 use crate::apply::CommandOutcome;
-use crate::apply::context::CommandContext;
 use crate::book::{Book, Ceiling, IdRow};
 use crate::command::Release;
 use crate::ids::{ReservationId, TenantId};
 use crate::record::Tombstone;
 use crate::unit::Amounts;
+use crate::usage::Details;
 
 impl Book {
-    pub(super) fn apply_release(
-        &mut self,
-        release: &Release,
-        context: &CommandContext<'_>,
-    ) -> Result<CommandOutcome, Refusal> {
+    pub(super) fn apply_release(&mut self, release: &Release) -> Result<CommandOutcome, Refusal> {
         let row_index = match self.find_by_id(release.id) {
             Some(IdRow::Reservation(row_index)) => row_index,
             Some(IdRow::Tombstone(_)) => return Ok(Answer::Tombstone { id: release.id }.into()),
-            None => return self.leave_tombstone(release.id, context.caller()),
+            None => return self.leave_tombstone(release.id, release.caller.as_ref()),
         };
         let mut row = self.reservations.get(row_index);
         match self.current_state(&row) {
@@ -32,7 +28,7 @@ impl Book {
                     State::Released,
                     Amounts::NONE,
                     Amounts::NONE,
-                    context.details,
+                    &Details::NONE,
                 ))
             }
             State::Released => Ok(CommandOutcome::Reservation(row_index)),

@@ -11,7 +11,6 @@
 use std::sync::Arc;
 
 use crate::answer::{Estimate, Refusal, Tier};
-use crate::apply::context::CommandContext;
 use crate::apply::correct::corrected_amounts;
 use crate::apply::{CommandOutcome, invalid};
 use crate::book::{Admission, Book, BookReservation, Ceiling, HoldTimes, IdRow, Legs, Path};
@@ -21,23 +20,15 @@ use crate::record::Lane;
 use crate::rules::{CORRECTED_RESTS, OPERATOR_REPORTS};
 use crate::shadow::{ShadowDecision, Undecided};
 use crate::unit::{Amounts, Unit};
-use crate::usage::Details;
 
 impl Book {
-    pub(super) fn apply_report(
-        &mut self,
-        report: &Report,
-        context: &CommandContext<'_>,
-    ) -> Result<CommandOutcome, Refusal> {
+    pub(super) fn apply_report(&mut self, report: &Report) -> Result<CommandOutcome, Refusal> {
         let id = report.id;
         let request = report.request.clone();
         let key = report.key.clone();
         let mut reserve = Reserve {
-            id,
-            attempt: 1,
-            request,
-            request_digest: report.request.labels.named.digest_with(report.digest()),
             key,
+            ..Reserve::new(id, report.request.labels.named.digest_with(report.digest()), request)
         };
         let continued = self.find_continued_reservation(report);
         let late_id = continued.as_ref().map(|(_, row)| Report::late_id(row.id));
@@ -45,7 +36,7 @@ impl Book {
             .filter(|(_, row)| row.ended.is_some() && row.operation.is_some() && !row.is_run_by_gateway());
         match (self.find_by_id_or_key(&reserve), &settled) {
             (Some(IdRow::Reservation(row_index)), Some((_, settled))) => {
-                return self.repeat_rest(row_index, settled, report, context.details);
+                return self.repeat_rest(row_index, settled, report);
             }
             (Some(found), _) => return self.repeat_reserve(found, &reserve, false),
             (None, Some((row_index, _))) if report.used().is_empty() => {
@@ -65,14 +56,14 @@ impl Book {
         }
         self.check_id_is_fresh(id)?;
         self.check_ceiling(Ceiling::Reservations, Some(&report.request.tenant))?;
-        if !context.is_by_gateway() {
+        if report.by != Some(Sender::Gateway) {
             // No rate limit bounds a caller's reports, and each can make events.
             self.check_events(&report.request.tenant)?;
         }
         reserve.id = late_id.filter(|id| self.find_by_id(*id).is_none()).unwrap_or(id);
         let operation = id.to_string().parse().map_err(|error| invalid("id", format!("{error}")))?;
         self.with_path(&report.request, |book, path| {
-            book.report_on_path(path, &reserve, (used, estimated.is_some()), operation, context)
+            book.report_on_path(path, &reserve, (used, estimated.is_some()), operation, report)
         })
     }
 
@@ -90,7 +81,6 @@ impl Book {
         row_index: u32,
         settled: &BookReservation,
         report: &Report,
-        details: &Details,
     ) -> Result<CommandOutcome, Refusal> {
         let (_, row) = self.require_reservation(self.reservations.get(row_index).id)?;
         let conflict = Refusal::Conflict { state: self.current_state(&row) };
@@ -107,7 +97,7 @@ impl Book {
         let is_corrected =
             |row: &BookReservation| row.estimate().map(|estimate| estimate.correction.is_some());
         if (is_corrected(settled), is_corrected(&row)) == (Some(true), Some(false)) {
-            self.correct_usage(row_index, row, actual, details)
+            self.correct_usage(row_index, row, actual, &report.details)
         } else if actual == before {
             Ok(CommandOutcome::Reservation(row_index))
         } else {
@@ -121,7 +111,7 @@ impl Book {
         reserve: &Reserve,
         (used, is_estimate): (Amounts, bool),
         operation: OperationId,
-        context: &CommandContext<'_>,
+        report: &Report,
     ) -> Result<CommandOutcome, Refusal> {
         if path.lane == Lane::Enforced {
             path.check_labels()?;
@@ -150,20 +140,20 @@ impl Book {
             legs: legs.clone(),
             shadow,
             hold_times: HoldTimes::default(),
-            by_gateway: context.is_by_gateway(),
+            by_gateway: report.by == Some(Sender::Gateway),
         };
         let mut row = self.new_reservation(path, reserve, admission);
         row.extras_mut().reported = true;
         row.extras_mut().estimate = is_estimate.then(Estimate::default);
         if self.header.rules_version >= OPERATOR_REPORTS
-            && let Some(Sender::Operator(actor)) = context.sender
+            && let Some(Sender::Operator(actor)) = &report.by
         {
             row.extras_mut().resolved_by = Some(actor.clone());
         }
         row.operation = Some(operation);
         row.started_at_ms = self.header.clock_ms;
         let row_index = self.store_new_reservation(&row);
-        Ok(self.book_usage(row_index, &mut row, &mut legs, used, None, context.details))
+        Ok(self.book_usage(row_index, &mut row, &mut legs, used, None, &report.details))
     }
 }
 

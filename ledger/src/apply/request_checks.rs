@@ -2,24 +2,25 @@
 
 use crate::answer::{AMOUNT_UNITS_FIELD, Refusal};
 use crate::apply::invalid;
-use crate::capacity::ReserveOptions;
-use crate::command::Request;
+use crate::command::{Request, Reserve};
 use crate::plan::Route;
 use crate::record::Lane;
 use crate::unit::{Amounts, Unit};
 
+pub(super) const ONLY_FOR_GATEWAYS: &str = "can be set only by a gateway, for a request that it runs itself";
+
 /// Refuses `key_only`, `rate_tokens` and `worst_case` from all but a gateway. Nobody else could tell whether the receipt is for the same
 /// request. A caller could pass its rates with a small number, or block shared budgets with a large one.
-pub(crate) fn check_gateway_options(options: &ReserveOptions, by_gateway: bool) -> Result<(), Refusal> {
-    const PROBLEM: &str = "can be set only by a gateway, for a request that it runs itself";
+pub(crate) fn check_gateway_options(reserve: &Reserve) -> Result<(), Refusal> {
+    let (options, by_gateway) = (reserve.options(), reserve.by_gateway);
     if options.key_only && !by_gateway {
-        return Err(invalid("key_only", PROBLEM));
+        return Err(invalid("key_only", ONLY_FOR_GATEWAYS));
     }
     if options.rate_tokens.is_some() && !by_gateway {
-        return Err(invalid("rate_tokens", PROBLEM));
+        return Err(invalid("rate_tokens", ONLY_FOR_GATEWAYS));
     }
     if options.worst_case.is_some() && !by_gateway {
-        return Err(invalid("worst_case", PROBLEM));
+        return Err(invalid("worst_case", ONLY_FOR_GATEWAYS));
     }
     Ok(())
 }

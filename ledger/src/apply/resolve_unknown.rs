@@ -2,19 +2,18 @@
 //! operator states the usage and ends the reservation.
 
 use crate::answer::{Refusal, State};
-use crate::apply::context::CommandContext;
 use crate::apply::settle::actual_amounts;
 use crate::apply::{CommandOutcome, invalid};
 use crate::book::{Book, BookReservation};
 use crate::command::ResolveUnknown;
 use crate::event::EventKind;
 use crate::unit::{Amounts, Unit};
+use crate::usage::Details;
 
 impl Book {
     pub(super) fn apply_resolve_unknown(
         &mut self,
         resolve: &ResolveUnknown,
-        context: &CommandContext<'_>,
     ) -> Result<CommandOutcome, Refusal> {
         let (row_index, mut row) = self.require_reservation(resolve.id)?;
         let state = self.current_state(&row);
@@ -44,7 +43,7 @@ impl Book {
         let mut legs = self.touch_legs(&row)?;
         self.push_event(event);
         row.extras_mut().resolved_by = Some(resolve.actor.clone());
-        Ok(self.book_usage(row_index, &mut row, &mut legs, actual, None, context.details))
+        Ok(self.book_usage(row_index, &mut row, &mut legs, actual, None, &Details::NONE))
     }
 }
 

@@ -4,8 +4,7 @@
 //! A breach can freeze the tenant or user on the reservation's route.
 
 use crate::answer::{Estimate, Refusal, State};
-use crate::apply::context::CommandContext;
-use crate::apply::request_checks::check_gateway_options;
+use crate::apply::request_checks::ONLY_FOR_GATEWAYS;
 use crate::apply::{CommandOutcome, invalid};
 use crate::book::{Book, BookReservation, Breach, Legs, RowKind, keep_largest_debt};
 use crate::command::Settle;
@@ -22,14 +21,10 @@ use crate::unit::{Amounts, Unit};
 use crate::usage::Details;
 
 impl Book {
-    /// The option `rate_tokens` is what the rate legs book. Only that of the first settlement counts, so a repeat may lack it.
-    pub(super) fn apply_settle(
-        &mut self,
-        settle: &Settle,
-        context: &CommandContext<'_>,
-    ) -> Result<CommandOutcome, Refusal> {
-        // A gateway's settlement has no sender.
-        check_gateway_options(context.options, context.caller().is_none())?;
+    pub(super) fn apply_settle(&mut self, settle: &Settle) -> Result<CommandOutcome, Refusal> {
+        if settle.rate_tokens.is_some() && settle.caller.is_some() {
+            return Err(invalid("rate_tokens", ONLY_FOR_GATEWAYS));
+        }
         let (row_index, mut row) = self.require_reservation(settle.id)?;
         self.check_operation(&row, &settle.operation)?;
         let state = self.current_state(&row);
@@ -42,7 +37,7 @@ impl Book {
         // The usage was unknown for so long that the ledger booked the held amounts. This late settlement corrects
         // them.
         if row.extras.as_ref().is_some_and(|extras| extras.settled_as_held) {
-            return self.correct_usage(row_index, row, actual, context.details);
+            return self.correct_usage(row_index, row, actual, &settle.details);
         }
         // A repeated settlement must equal the first one, which may have been booked under earlier rules.
         if let Some(ended) = &row.ended {
@@ -62,14 +57,7 @@ impl Book {
         if settle.estimated {
             row.extras_mut().estimate = Some(Estimate::default());
         }
-        Ok(self.book_usage(
-            row_index,
-            &mut row,
-            &mut legs,
-            actual,
-            context.options.rate_tokens,
-            context.details,
-        ))
+        Ok(self.book_usage(row_index, &mut row, &mut legs, actual, settle.rate_tokens, &settle.details))
     }
 
     /// Ends a reservation with its usage. `legs`: those that it holds, whose lineages were touched. The rate legs

@@ -4,11 +4,10 @@
 use std::sync::Arc;
 
 use crate::answer::{Refusal, Tier};
-use crate::apply::context::CommandContext;
 use crate::apply::request_checks::{check_form, find_unit_over_reservation_max};
 use crate::book::{Admission, Book, Granted, Legs, Path};
 use crate::capacity::ReserveOptions;
-use crate::command::Request;
+use crate::command::{Request, Reserve};
 use crate::record::Lane;
 use crate::shadow::{ShadowDecision, Undecided};
 use crate::unit::Amounts;
@@ -19,14 +18,14 @@ impl Book {
     pub(super) fn admit_in_shadow(
         &mut self,
         path: &mut Path,
-        request: &Request,
-        context: &CommandContext<'_>,
+        reserve: &Reserve,
     ) -> Result<Admission, Refusal> {
+        let request = &reserve.request;
         let (route, hold_times) = self.find_route_terms(path, request)?;
         let requested = check_form(request, route)?;
         let held = match find_unit_over_reservation_max(&requested, route) {
             Some(_) => Err(ShadowDecision::Undecided(Undecided::ReservationMax)),
-            None => self.hold_in_shadow(path, &requested, request, context.options),
+            None => self.hold_in_shadow(path, &requested, request, reserve.options()),
         };
         let (decision, legs, rate_tokens) = match held {
             Ok((tier, legs, rate_tokens)) => (ShadowDecision::Admitted { tier }, legs, rate_tokens),
@@ -38,7 +37,7 @@ impl Book {
         let shadow = Some(Arc::new(decision));
         // The caller is granted all that it requested, even if less is held in the shadow lane.
         let amounts = requested;
-        let by_gateway = context.is_by_gateway();
+        let by_gateway = reserve.by_gateway;
         Ok(Admission {
             requested,
             amounts,

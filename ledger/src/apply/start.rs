@@ -3,7 +3,7 @@
 
 use crate::answer::{Refusal, State};
 use crate::apply::CommandOutcome;
-use crate::apply::context::Shortcuts;
+use crate::apply::shortcuts::Shortcuts;
 use crate::book::{Book, BookReservation};
 use crate::command::Start;
 use crate::limits::ATTEMPT_DEADLINE_MS;

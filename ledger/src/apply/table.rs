@@ -1,6 +1,6 @@
 //! Makes [`Command`](super::Command) and its methods from the table in `mod.rs`.
 //!
-//! In an entry of the table, `it` is the command's content. `context.rs` explains `context` and `shortcuts`.
+//! In an entry of the table, `it` is the command's content. `shortcuts.rs` explains `shortcuts`.
 //!
 //! | key | meaning |
 //! | --- | --- |
@@ -22,7 +22,7 @@ macro_rules! or {
 
 macro_rules! commands {
     (
-        |$book:ident, $it:ident, $context:ident, $shortcuts:ident|
+        |$book:ident, $it:ident, $shortcuts:ident|
         $($(#[$doc:meta])* $name:ident($content:ty) {
             apply: $apply:expr, needs: $needs:expr, actor: $actor:expr
             $(, reservation: $reservation:expr)? $(, cost: $cost:expr)? $(,)?
@@ -32,20 +32,6 @@ macro_rules! commands {
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Command {
             $($(#[$doc])* $name($content),)*
-            /// A command with who sends it, and with its labels: see [`Command::sent_by`] and [`Command::with_labels`]. Before
-            /// rules version 10, the sender and the labels of its credential have no effect.
-            Sent {
-                /// Who sends it.
-                by: Option<Sender>,
-                /// The labels of a command that has no request.
-                labels: SentLabels,
-                /// What the sender knows of the request, for the row of the usage record.
-                details: Details,
-                /// What a reserve or a settlement says beside its content.
-                options: Option<std::sync::Arc<ReserveOptions>>,
-                /// The command.
-                command: Box<Command>,
-            },
             /// Do timer work that is due: expiry, usage deadlines, forgetting. The leader proposes it.
             Tick,
             /// Raise the rules version.
@@ -61,11 +47,12 @@ macro_rules! commands {
         impl Command {
             /// The work of applying the command, roughly. A reserve may have to open lineages, and a start uses none.
             pub fn cost(&self) -> usize {
-                let plain: usize = match self.plain() {
+                let plain: usize = match self {
                     $(Command::$name($it) => table::or!($($cost)?, 1),)*
-                    Command::Sent { .. } | Command::Tick | Command::RaiseRules { .. } => 1,
+                    Command::Tick | Command::RaiseRules { .. } => 1,
                 };
-                let bytes = self.labels().bytes().plus(self.details().len()).plus(self.other_names().bytes());
+                let bytes = [self.labels().as_text().len(), self.request_labels().of_credential.as_text().len(), self.details().as_bytes().len()];
+                let bytes = bytes.into_iter().fold(self.other_names().bytes(), usize::plus);
                 plain.plus(bytes / LABEL_BYTES_PER_COST)
             }
 
@@ -73,7 +60,6 @@ macro_rules! commands {
             pub fn reservation(&self) -> Option<ReservationId> {
                 match self {
                     $(Command::$name($it) => table::or!($(Some($reservation))?, None),)*
-                    Command::Sent { command, .. } => command.reservation(),
                     Command::Tick | Command::RaiseRules { .. } => None,
                 }
             }
@@ -82,7 +68,6 @@ macro_rules! commands {
             pub fn actor_mut(&mut self) -> Option<&mut ActorName> {
                 match self {
                     $(Command::$name($it) => $actor,)*
-                    Command::Sent { command, .. } => command.actor_mut(),
                     Command::Tick => None,
                     Command::RaiseRules { actor, .. } => actor.as_mut(),
                 }
@@ -92,7 +77,6 @@ macro_rules! commands {
             pub(crate) fn need_for_kind(&self) -> Option<Need> {
                 match self {
                     $(Command::$name($it) => $needs,)*
-                    Command::Sent { command, .. } => command.need_for_kind(),
                     Command::Tick | Command::RaiseRules { .. } => None,
                 }
             }
@@ -102,14 +86,11 @@ macro_rules! commands {
             fn dispatch(
                 &mut self,
                 command: &Command,
-                $context: &CommandContext<'_>,
                 $shortcuts: &mut Shortcuts,
             ) -> Result<CommandOutcome, Refusal> {
                 let $book = self;
                 match command {
                     $(Command::$name($it) => $apply.map(CommandOutcome::from),)*
-                    // The log has no `Sent` inside a `Sent`, but a program can build one.
-                    Command::Sent { .. } => Ok($book.apply_command(command, $shortcuts)),
                     Command::Tick => Ok($book.apply_tick().into()),
                     Command::RaiseRules { rules_version, actor } => {
                         Ok($book.apply_raise_rules(*rules_version, actor.as_ref()).into())

@@ -10,7 +10,8 @@ use crate::labels::Labels;
 use crate::record::{Freeze, FreezeScope};
 
 impl Book {
-    pub(super) fn apply_unfreeze(&mut self, unfreeze: &Unfreeze, labels: Labels) -> Answer {
+    pub(super) fn apply_unfreeze(&mut self, unfreeze: &Unfreeze) -> Answer {
+        let labels = unfreeze.labels.clone();
         let Some(freeze) = self.remove_freeze(unfreeze.scope.clone(), labels) else {
             return Answer::Unfrozen { changed: false };
         };
@@ -30,8 +31,13 @@ impl Book {
         let scopes: Vec<FreezeScope> =
             of_tenant.filter(|freeze| freeze.labels == labels).map(|freeze| freeze.scope.clone()).collect();
         for scope in scopes {
-            let unfreeze = Unfreeze { scope, actor: actor.clone(), reason: "the key is removed".to_owned() };
-            self.apply_unfreeze(&unfreeze, labels.clone());
+            let unfreeze = Unfreeze {
+                scope,
+                actor: actor.clone(),
+                reason: "the key is removed".to_owned(),
+                labels: labels.clone(),
+            };
+            self.apply_unfreeze(&unfreeze);
         }
     }
 

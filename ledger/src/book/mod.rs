@@ -65,7 +65,7 @@ use std::sync::Arc;
 
 use crate::adjust::AdjustmentRow;
 use crate::answer::Answer;
-use crate::apply::context::Shortcuts;
+use crate::apply::shortcuts::Shortcuts;
 use crate::command::{Command, EntryHeader};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
@@ -323,8 +323,8 @@ impl Book {
             }
             ahead.load(&self.lineages, at % PREFETCH_COMMANDS);
             shortcuts.start_follows = matches!(
-                (command.plain(), commands.get(at.plus(1))),
-                (Command::Reserve(reserve), Some(Command::Start(start))) if start.id == reserve.id
+                (command, commands.get(at.plus(1))),
+                (Command::Reserve(reserve), Some(Command::Start(start))) if start.id == reserve.id && start.caller.is_none()
             );
             apply(self, command, &mut shortcuts);
         }

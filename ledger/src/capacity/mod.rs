@@ -13,7 +13,7 @@ pub use self::line::{BalanceDemand, Demand, LineRefusal, Waiting};
 pub use self::worst_case::{BudgetHold, WorstCase};
 use crate::ids::{ReservationId, UpstreamName};
 use crate::rules::{
-    BUDGET_HOLDS, KEYED_RETRIES, Need, PROVIDER_QUOTAS, RATE_TOKENS, STATED_MONEY, needs_version,
+    BUDGET_HOLDS, KEYED_RETRIES, Need, PROVIDER_QUOTAS, STATED_MONEY, need_of_rate_tokens, needs_version,
 };
 
 /// What a reserve says beside its request. It is no part of the request's digest. A settlement can have only
@@ -32,7 +32,7 @@ pub struct ReserveOptions {
     /// The gateway must compare the two requests itself.
     pub key_only: bool,
     /// Only for a gateway. The request's [rates](crate::plan::Limit::is_rate) hold this amount in place of its `tokens`, cut to
-    /// their smallest burst, and at least 1. With a settlement, they book it. It has no effect on a request without `tokens`.
+    /// their smallest burst, and at least 1. It has no effect on a request without `tokens`.
     pub rate_tokens: Option<u64>,
     /// Only for a gateway. The attempt that will follow the admission. The request also waits for the quotas of this attempt.
     /// Only the leader reads this; it is not written to the log.
@@ -70,12 +70,6 @@ impl ReserveOptions {
         &NONE
     }
 
-    /// The options of a settlement, in the form that a command carries.
-    #[inline]
-    pub fn for_settlement(rate_tokens: Option<u64>) -> Option<Arc<ReserveOptions>> {
-        rate_tokens.is_some().then(|| Arc::new(ReserveOptions { rate_tokens, ..ReserveOptions::default() }))
-    }
-
     /// The form that a command carries.
     pub fn into_shared(self) -> Option<Arc<ReserveOptions>> {
         (self != *ReserveOptions::none()).then(|| Arc::new(self))
@@ -103,7 +97,7 @@ impl ReserveOptions {
             return needs_version(KEYED_RETRIES, "a reserve with `key_only`");
         }
         if self.rate_tokens.is_some() {
-            return needs_version(RATE_TOKENS, "a command with `rate_tokens`");
+            return need_of_rate_tokens();
         }
         if self.matter_to_book() {
             return needs_version(PROVIDER_QUOTAS, "a reserve with `upstream` or `full_rate`");

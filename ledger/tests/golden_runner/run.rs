@@ -226,14 +226,14 @@ impl Run {
                 vec![refusal.as_ref().map_or("would be admitted".to_owned(), show::refusal)]
             }
             "explain" => match self.described(text, |book, command, now_ms| {
-                let Command::Reserve(reserve) = command.plain() else { unreachable!() };
+                let Command::Reserve(reserve) = command else { unreachable!() };
                 book.explain(&reserve.request, command.options().rate_tokens, now_ms)
             }) {
                 Ok(found) => labels::explanation(&found),
                 Err(refusal) => vec![show::refusal(&refusal)],
             },
             "lines" => self.described(text, |book, command, now_ms| {
-                let Command::Reserve(reserve) = command.plain() else { unreachable!() };
+                let Command::Reserve(reserve) = command else { unreachable!() };
                 let lines = book.quota_of_request(&reserve.request, now_ms);
                 lines.iter().map(show::quota).collect()
             }),
@@ -290,9 +290,10 @@ impl Run {
             rules_version: None,
         };
         // The other replica previews the command first. The preview must match the answer and change nothing.
-        let is_previewed = !matches!(command, Command::Sent { by: Some(_), options: None, .. })
+        let is_previewed = command.sender().is_none()
+            || command.options() != ReserveOptions::none()
             || !command.other_names().is_empty();
-        let previewed = match command.plain() {
+        let previewed = match command {
             Command::Reserve(_) if is_previewed && header.epoch_bounds.is_empty() && !self.timers_due() => {
                 Some(self.twin.preview_command(command, self.now_ms).map(|(refusal, _)| refusal))
             }
@@ -406,6 +407,7 @@ impl Run {
             what,
             actor: words.option("by").unwrap_or("ops").parse().unwrap(),
             reason: words.option("reason").unwrap_or("asked").to_owned(),
+            labels: Default::default(),
         }
     }
 
@@ -438,11 +440,13 @@ impl Run {
         let other_names =
             OtherNames::new(words.option("names").into_iter().flat_map(|list| list.split(','))).unwrap();
         labels::command(words).unwrap_or_else(|| {
-            self.plain_command(words, document)
-                .with_labels(labels::sent(words))
-                .with_other_names(other_names)
-                .with_options(options.into_shared())
-                .sent_by(sender.as_ref())
+            let mut command = self.plain_command(words, document);
+            match &mut command {
+                Command::Reserve(reserve) => reserve.options = options.into_shared(),
+                Command::Settle(settle) => settle.rate_tokens = options.rate_tokens,
+                _ => {}
+            }
+            command.with_labels(labels::sent(words)).with_other_names(other_names).sent_by(sender.as_ref())
         })
     }
 
@@ -499,8 +503,8 @@ impl Run {
                 let request_digest = request.digest();
                 let key = words.option("key").map(|key| key.parse().unwrap());
                 match words.verb.as_str() {
-                    "used" => Command::Report(Box::new(Report { id, request, key })),
-                    _ => Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key }),
+                    "used" => Command::Report(Box::new(Report { key, ..Report::new(id, request) })),
+                    _ => Command::Reserve(Reserve { key, ..Reserve::new(id, request_digest, request) }),
                 }
             }
             "confirm" | "void" => Command::ResolveDispute(ResolveDispute {
@@ -514,15 +518,15 @@ impl Run {
                 actor: actor(),
                 reason: "checked".to_owned(),
             }),
-            "start" => Command::Start(Start { id: self.id(words), operation: operation() }),
+            "start" => Command::Start(Start::new(self.id(words), operation())),
             "settle" | "estimate" => {
                 let id = self.id(words);
                 let (actual, estimated) = (words.amounts(), words.verb == "estimate");
-                Command::Settle(Settle { id, operation: operation(), actual, estimated })
+                Command::Settle(Settle { estimated, ..Settle::new(id, operation(), actual) })
             }
             "correct" => {
                 let id = self.id(words);
-                Command::Correct(Correct { id, operation: operation(), actual: words.amounts() })
+                Command::Correct(Correct::new(id, operation(), words.amounts()))
             }
             "lower" => {
                 let id = self.id(words);
@@ -531,14 +535,15 @@ impl Run {
                     operation: operation(),
                     amounts: words.amounts(),
                     on_budgets: words.amounts_with("budget_"),
+                    caller: None,
                 })
             }
-            "release" => Command::Release(Release { id: self.id(words) }),
+            "release" => Command::Release(Release::new(self.id(words))),
             "renew" => {
                 let extend_ms = time::duration(words.option("extend").unwrap());
-                Command::Renew(Renew { id: self.id(words), extend_ms })
+                Command::Renew(Renew::new(self.id(words), extend_ms))
             }
-            "unknown" => Command::ReportUnknown(ReportUnknown { id: self.id(words), operation: operation() }),
+            "unknown" => Command::ReportUnknown(ReportUnknown::new(self.id(words), operation())),
             "resolve" => Command::ResolveUnknown(ResolveUnknown {
                 id: self.id(words),
                 actual: words.amounts(),
@@ -549,11 +554,13 @@ impl Run {
                 scope: scope(words),
                 actor: actor(),
                 reason: words.option("reason").unwrap_or("abuse").replace('+', " "),
+                labels: Default::default(),
             }),
             "unfreeze" => Command::Unfreeze(Unfreeze {
                 scope: scope(words),
                 actor: actor(),
                 reason: words.option("reason").unwrap_or("checked").to_owned(),
+                labels: Default::default(),
             }),
             "adjust" => Command::Adjust(Box::new(self.adjust(words))),
             "reverse" => Command::Reverse(Box::new(Reverse {

@@ -226,7 +226,7 @@ impl<'s> Run<'s> {
     /// The preview of a reserve, if it must agree with the answer: that is, if no timer is due before the entry.
     fn preview(&self, command: Option<&Command>) -> Option<Option<(Refusal, bool)>> {
         let command = command?;
-        let Command::Reserve(reserve) = command.plain() else { return None };
+        let Command::Reserve(reserve) = command else { return None };
         let due = self.book.next_timer_ms().is_some_and(|due| due <= self.stamp_ms);
         let known = self.book.reservation(reserve.id, self.stamp_ms).is_some();
         (!due && !known).then(|| self.book.preview_command(command, self.stamp_ms))

@@ -196,10 +196,13 @@ impl Model {
 
     pub fn apply(&mut self, command: &Command) -> Verdict {
         self.revision += 1;
-        self.sent = command.labels().clone();
+        self.sent = holdfast_ledger::SentLabels {
+            named: command.labels().clone(),
+            ..command.request_labels().clone()
+        };
         self.other_names = command.other_names().clone();
-        self.rate_tokens = command.options().rate_tokens;
-        self.by_gateway = matches!(command, Command::Sent { by: Some(Sender::Gateway), .. });
+        self.rate_tokens = command.rate_tokens();
+        self.by_gateway = command.sender() == Some(Sender::Gateway);
         let verdict = self.decide(command);
         // The timer work of the next entry must not find the number.
         self.rate_tokens = None;
@@ -219,8 +222,7 @@ impl Model {
             Command::ReportUnknown(report) => self.report_unknown(report),
             Command::Report(report) => self.report(report),
             Command::ResolveDispute(resolve) => self.resolve_dispute(resolve),
-            Command::Sent { by: None | Some(Sender::Gateway), command, .. } => self.decide(command),
-            Command::Sent { .. } | Command::SetKey(_) => unreachable!("golden scripts have senders and keys"),
+            Command::SetKey(_) => unreachable!("golden scripts have keys"),
             Command::AddRuns(_) => unreachable!("tests/usage_rows.rs has runs"),
             Command::SetAmount(set) => self.set_amount(set),
             Command::SetTenantLabels(set) => self.set_tenant_labels(set),
@@ -297,7 +299,7 @@ impl Model {
     /// A report is a reservation that holds nothing, is never refused by a limit, and is settled at once.
     fn report(&mut self, report: &Report) -> Verdict {
         let (id, request, key) = (report.id, report.request.clone(), report.key.clone());
-        let reserve = Reserve { id, attempt: 1, request, request_digest: report.digest(), key };
+        let reserve = Reserve { key, ..Reserve::new(id, report.digest(), request) };
         if let Some(verdict) = self.answer_known(&reserve) {
             return verdict;
         }

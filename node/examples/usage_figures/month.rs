@@ -114,13 +114,12 @@ fn request(plan: &Plan, random: &mut StdRng, at_ms: u64, users: u64) -> Result<[
     });
     let (operation, request_digest) =
         (format!("gateway-1/{id}").parse::<holdfast_ledger::ids::OperationId>()?, request.digest());
-    let reserve = Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key: None });
+    let reserve = Command::Reserve(Reserve::new(id, request_digest, request));
     Ok([
         reserve
             .with_labels(SentLabels { named: Labels::NONE, of_credential })
             .sent_by(Some(&Sender::Gateway)),
-        Command::Start(Start { id, operation: operation.clone() }),
-        Command::Settle(Settle { id, operation, actual: amounts(tokens), estimated: false })
-            .with_details(details),
+        Command::Start(Start::new(id, operation.clone())),
+        Command::Settle(Settle { details, ..Settle::new(id, operation, amounts(tokens)) }),
     ])
 }

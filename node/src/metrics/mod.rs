@@ -111,7 +111,7 @@ impl Kind {
 
     /// The kind of a command.
     pub fn of(command: &Command) -> Kind {
-        let index = match command.plain() {
+        let index = match command {
             Command::Reserve(_) => 0,
             Command::Start(_) => 1,
             Command::Settle(_) => 2,

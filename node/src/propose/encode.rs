@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn joined_parts_are_the_bytes_of_the_generated_encoder() {
-        let release = |n| Command::Release(Release { id: ReservationId(n) });
+        let release = |n| Command::Release(Release::new(ReservationId(n)));
         let commands = [
             release(1),
             Command::Tick,

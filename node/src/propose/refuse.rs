@@ -198,7 +198,7 @@ impl Drop for ReservesUnderWay {
 }
 
 fn as_reserve(command: &Command) -> Option<&Reserve> {
-    match command.plain() {
+    match command {
         Command::Reserve(reserve) => Some(reserve),
         _ => None,
     }
@@ -278,7 +278,7 @@ mod tests {
         };
         let request_digest = request.digest();
         let id = ReservationId::from_parts(NOW_MS, number);
-        Command::Reserve(Reserve { id, attempt, request, request_digest, key: None })
+        Command::Reserve(Reserve { attempt, ..Reserve::new(id, request_digest, request) })
     }
 
     fn book() -> Book {

@@ -134,7 +134,7 @@ pub fn told(error: CallError) -> (ErrorReason, String, Option<State>) {
 }
 
 pub fn start(id: ReservationId) -> Command {
-    Command::Start(Start { id, operation: "op".parse().unwrap() })
+    Command::Start(Start::new(id, "op".parse().unwrap()))
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -68,8 +68,8 @@ async fn found() -> (Cluster, [Client; 3]) {
 }
 
 /// The limits in a client's quota of acme, each with what is left.
-async fn left(client: &Client) -> Vec<(String, u64)> {
-    let lines = client.quota("acme", None).await.unwrap().lines;
+async fn left(client: &Client, labels: &Labels) -> Vec<(String, u64)> {
+    let lines = client.quota_with("acme", None, labels).await.unwrap().lines;
     let mut left: Vec<_> = lines.into_iter().map(|line| (line.limit_id, line.remaining.unwrap())).collect();
     left.sort();
     left
@@ -93,10 +93,7 @@ async fn a_key_gets_its_labels_from_the_node_and_cannot_state_others() {
     app.reserve(tokens(1)).await.unwrap().detach();
 
     let wanted = [("key", 984), ("project", 2989), ("run", 40), ("team", 4984)];
-    assert_eq!(
-        left(&app.with_labels(label("run", "r1"))).await,
-        wanted.map(|(limit, left)| (limit.to_owned(), left))
-    );
+    assert_eq!(left(&app, &label("run", "r1")).await, wanted.map(|(limit, left)| (limit.to_owned(), left)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,8 +119,8 @@ async fn a_tenant_learns_that_its_group_refused_and_none_of_the_numbers() {
         "{}",
         failure.message
     );
-    assert!(left(&app).await.iter().all(|(limit, _)| limit != "department"));
-    assert_eq!(told(app.quota_global().await.unwrap_err()).0, ErrorReason::Denied);
+    assert!(left(&app, &Labels::NONE).await.iter().all(|(limit, _)| limit != "department"));
+    assert_eq!(told(app.quota_global(&Labels::NONE).await.unwrap_err()).0, ErrorReason::Denied);
     let explained = app.explain(&tokens(200)).await.unwrap();
     let Some(v1::explain_response::Decision::Refused(refusal)) = &explained.decision else {
         panic!("{explained:?}")
@@ -137,7 +134,7 @@ async fn a_tenant_learns_that_its_group_refused_and_none_of_the_numbers() {
             .any(|number| ["777", "654", "123"].contains(&number)),
         "{shown}"
     );
-    assert_eq!(admin.quota_global().await.unwrap().lines[0].remaining, Some(123));
+    assert_eq!(admin.quota_global(&Labels::NONE).await.unwrap().lines[0].remaining, Some(123));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -49,7 +49,7 @@ fn report(used: u64) -> Report {
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
     };
-    Report { id: id().parse().unwrap(), request, key: None }
+    Report::new(id().parse().unwrap(), request)
 }
 
 fn receipt(decided: Result<Decided, CallError>) -> Receipt {
@@ -60,7 +60,7 @@ fn receipt(decided: Result<Decided, CallError>) -> Receipt {
 }
 
 fn settle(id: ReservationId, used: u64, estimated: bool) -> Command {
-    Command::Settle(Settle { id, operation: "op".parse().unwrap(), actual: tokens(used), estimated })
+    Command::Settle(Settle { estimated, ..Settle::new(id, "op".parse().unwrap(), tokens(used)) })
 }
 
 /// Used and disputed tokens of `acme`.
@@ -75,12 +75,12 @@ async fn a_caller_reads_a_gateways_reservation_and_cannot_change_it() {
     let id = gateway.as_gateway().reserve(Request::new("acme", "chat").tokens(90)).await.unwrap().detach().id;
     let operation = || "op".parse().unwrap();
     let commands = [
-        Command::Release(Release { id }),
+        Command::Release(Release::new(id)),
         start(id),
-        Command::Renew(Renew { id, extend_ms: 1_000 }),
+        Command::Renew(Renew::new(id, 1_000)),
         settle(id, 0, false),
-        Command::ReportUnknown(ReportUnknown { id, operation: operation() }),
-        Command::Correct(Correct { id, operation: operation(), actual: tokens(0) }),
+        Command::ReportUnknown(ReportUnknown::new(id, operation())),
+        Command::Correct(Correct::new(id, operation(), tokens(0))),
     ];
     let callers = [acme.clone(), acme.as_gateway(), gateway.for_caller(&"acme".parse().unwrap())];
     for step in [start(id), settle(id, 80, true), start(id)] {
@@ -110,6 +110,7 @@ async fn only_those_who_may_settle_a_reservation_lower_its_hold() {
                 operation: "op".parse().unwrap(),
                 amounts: tokens(amount).with(Unit::Slots, 0),
                 on_budgets: Amounts::NONE,
+                caller: None,
             })
             .await;
         lowered.map_err(|error| told(error).0)
@@ -130,7 +131,7 @@ async fn only_those_who_may_settle_a_reservation_lower_its_hold() {
         assert_eq!(lower(&gateway.as_gateway(), id, amount).await, Ok(()));
         assert_eq!(held().await, 30);
     }
-    let estimate = Settle { id, operation: "op".parse().unwrap(), actual: Amounts::NONE, estimated: true };
+    let estimate = Settle { estimated: true, ..Settle::new(id, "op".parse().unwrap(), Amounts::NONE) };
     let settled = receipt(gateway.submit(Command::Settle(estimate)).await);
     assert_eq!(settled.reserved, tokens(30).with(Unit::Requests, 1).with(Unit::Slots, 0));
     assert_eq!(booked(&acme).await, (30, 0));

@@ -53,12 +53,18 @@ fn likely_reserve() -> v1::ReserveRequest {
 }
 
 fn settle(id: ReservationId, used: u64) -> Command {
-    Command::Settle(Settle { id, operation: "op".parse().unwrap(), actual: tokens(used), estimated: false })
+    Command::Settle(Settle::new(id, "op".parse().unwrap(), tokens(used)))
 }
 
 async fn submit(client: &Client, command: Command) -> Box<Receipt> {
     let Done::Receipt(receipt) = client.submit(command).await.unwrap().done else { panic!("no receipt") };
     receipt
+}
+
+fn with_rate_tokens(mut command: holdfast_client::Command, tokens: u64) -> holdfast_client::Command {
+    let holdfast_client::Command::Settle(settle) = &mut command else { panic!("{command:?}") };
+    settle.rate_tokens = Some(tokens);
+    command
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,13 +73,12 @@ async fn a_rate_holds_and_books_the_gateways_number_once() {
     let reserved = send_as_gateway(&cluster, GATEWAY, likely_reserve()).await.unwrap();
     assert_eq!(reserved.legs.iter().map(|leg| leg.amount).collect::<Vec<_>>(), [5_000, 100]);
 
-    // The handle sends its number only with the settlement.
     let id = reserved.id.parse().unwrap();
-    let with_number = gateway.clone().with_rate_tokens(Some(700));
-    submit(&with_number, start(id)).await;
-    assert_eq!(with_number.submit_brief(settle(id, 4_000)).await.unwrap().state, State::Settled);
-    for repeating in [&with_number, &gateway] {
-        assert_eq!(submit(repeating, settle(id, 4_000)).await.used().unwrap().get(Unit::Tokens), Some(4_000));
+    submit(&gateway, start(id)).await;
+    let with_number = with_rate_tokens(settle(id, 4_000), 700);
+    assert_eq!(gateway.submit_brief(with_number.clone()).await.unwrap().state, State::Settled);
+    for repeated in [with_number, settle(id, 4_000)] {
+        assert_eq!(submit(&gateway, repeated).await.used().unwrap().get(Unit::Tokens), Some(4_000));
     }
 
     // The rate refills 1 token a minute.
@@ -93,7 +98,7 @@ async fn neither_a_tenants_key_nor_a_gateways_caller_can_send_the_number() {
     let id = acme.reserve(Request::new("acme", "chat").tokens(90)).await.unwrap().detach().id;
     submit(&acme, start(id)).await;
     for caller in [acme.clone(), acme.as_gateway(), gateway.for_caller(&"acme".parse().unwrap())] {
-        let error = caller.with_rate_tokens(Some(1)).submit(settle(id, 90)).await.unwrap_err();
+        let error = caller.submit(with_rate_tokens(settle(id, 90), 1)).await.unwrap_err();
         let (reason, message, _) = told(error);
         assert!(reason == ErrorReason::Invalid && message.contains("rate_tokens"), "{message}");
     }

@@ -76,7 +76,7 @@ pub fn reserve(id: ReservationId, tokens: u64, hold_ttl_ms: Option<u64>) -> Comm
         hold_ttl_ms,
     };
     let request_digest = request.digest();
-    Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key: None })
+    Command::Reserve(Reserve::new(id, request_digest, request))
 }
 
 /// The current leader's clock.
@@ -139,9 +139,9 @@ fn a_long_hold_survives_a_restart_of_all_and_settles_in_its_own_epoch() {
             pass(&sim, ms("2026-12-03T01:00:00Z")).await;
             assert_eq!((quota(&sim)[0].held, quota(&sim)[0].remaining), (0, Some(100)));
             let operation: OperationId = "stream".parse().unwrap();
-            receipt(&sim, Command::Start(Start { id, operation: operation.clone() })).await;
+            receipt(&sim, Command::Start(Start::new(id, operation.clone()))).await;
             let actual = Amounts::NONE.with(Unit::Tokens, 80);
-            let settle = Command::Settle(Settle { id, operation, actual, estimated: false });
+            let settle = Command::Settle(Settle::new(id, operation, actual));
             let ended = receipt(&sim, settle.clone()).await;
             assert_eq!(ended.state.as_str(), "SETTLED");
             assert_eq!(receipt(&sim, settle).await, ended, "settled once, and the same receipt again");

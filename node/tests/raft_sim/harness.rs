@@ -143,9 +143,10 @@ pub async fn settled(sim: &Sim) -> u64 {
 
 /// A command that leaves a trace with its number: the release of an unknown id makes a tombstone.
 pub fn mark(n: u64) -> Command {
-    Command::Release(Release {
-        id: ReservationId::from_parts(holdfast_node::testing::cluster::BEGIN_MS, u128::from(n)),
-    })
+    Command::Release(Release::new(ReservationId::from_parts(
+        holdfast_node::testing::cluster::BEGIN_MS,
+        u128::from(n),
+    )))
 }
 
 pub fn soon(within: Duration) -> Now {

@@ -22,7 +22,7 @@ fn id(number: u128) -> ReservationId {
 
 /// A request for two tokens, and its start.
 fn started(id: ReservationId) -> [Command; 2] {
-    [reserve(id, 2, None), Command::Start(Start { id, operation: "op".parse().unwrap() })]
+    [reserve(id, 2, None), Command::Start(Start::new(id, "op".parse().unwrap()))]
 }
 
 /// Only the reservation of [`started`] may have an operation.

@@ -157,7 +157,7 @@ impl Cluster {
 
 /// A command that leaves a trace with its number: the release of an unknown id makes a tombstone.
 pub fn mark(n: u128) -> Command {
-    Command::Release(Release { id: ReservationId::from_parts(RealClock.now_ms(), n) })
+    Command::Release(Release::new(ReservationId::from_parts(RealClock.now_ms(), n)))
 }
 
 /// Proposes commands at the current leader until they are acknowledged.

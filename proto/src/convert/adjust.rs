@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::Command;
 use holdfast_ledger::adjust::{Adjust, Adjustment, AdjustmentReceipt, AdjustmentRow, Standing};
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::labels::{Labels, LineageId};
@@ -25,27 +24,30 @@ convert! {
         encode { labels: Vec::new() }
         decode { lane: Lane::Enforced }
     }
-    Adjust <=> AdjustRequest { id, lineage as subject, epoch_start_ms, what, actor, reason by decode_operator_reason }
-    Adjust <=> LogAdjust { id, lineage as subject, epoch_start_ms, what, actor, reason }
+    Adjust <=> AdjustRequest {
+        id, epoch_start_ms, what, actor, reason by decode_operator_reason;
+        encode { subject: LineageId::new(lineage, labels).to_wire() }
+        decode { lineage: Decode::from_wire("subject", subject)?, labels: decode_subject_labels(subject)? }
+    }
+    // The log has the labels in the `LogCommand`, and a receipt has them in the subject.
+    Adjust <=> LogAdjust {
+        id, lineage as subject, epoch_start_ms, what, actor, reason;
+        decode { labels: decode_subject_labels(subject)? }
+    }
     // A receipt in an event has no `forget_at_ms`. The conversion of `AdjustmentRow` below sets it.
     AdjustmentReceipt <=> StoredAdjustment {
         unit, at_ms, revision, generation, epoch_start_ms, before, after;
         encode {
-            command: Some(v1::LogAdjust { subject: encode_subject(command, labels), ..command.into() }),
+            command: Some(v1::LogAdjust { subject: LineageId::new(&command.lineage, &command.labels).to_wire(), ..command.into() }),
             forget_at_ms: 0,
         }
-        decode {
-            labels: decode_labels("command.subject.labels", stored_labels(command.as_ref()))?,
-            command: Decode::from_wire("command", command)?,
-        }
+        decode { command: Decode::from_wire("command", command)? }
     }
 }
 
 encode! {
     AdjustmentReceipt => Adjustment {
-        unit, at_ms, revision, generation, epoch_start_ms, before, after;
-        ledger_only { command, labels }
-        encode { request: Some(v1::AdjustRequest { subject: encode_subject(command, labels), ..command.into() }) }
+        command as request, unit, at_ms, revision, generation, epoch_start_ms, before, after
     }
 }
 
@@ -57,12 +59,8 @@ nested! {
         |wire| Ok(AdjustmentRow { receipt: Arc::new(wire.try_into()?), forget_at_ms: wire.forget_at_ms });
 }
 
-fn encode_subject(command: &Adjust, labels: &Labels) -> Option<v1::LimitSubject> {
-    LineageId::new(&command.lineage, labels).to_wire()
-}
-
-fn stored_labels(command: Option<&v1::LogAdjust>) -> &[v1::Label] {
-    command.and_then(|command| command.subject.as_ref()).map_or(&[], |subject| &subject.labels)
+fn decode_subject_labels(subject: &Option<v1::LimitSubject>) -> Result<Labels, FieldError> {
+    decode_labels("subject.labels", &required("subject", subject.as_ref())?.labels)
 }
 
 /// The answer to an adjustment.
@@ -106,14 +104,6 @@ impl TryFrom<&v1::AdjustmentKind> for Adjustment {
             Wire::EndBoost(boost) => Adjustment::EndBoost { boost: name("end_boost", boost)? },
         })
     }
-}
-
-/// Decodes an adjustment with the labels of its subject.
-pub fn decode_adjust(wire: &v1::AdjustRequest) -> Result<Command, FieldError> {
-    let adjust = Command::Adjust(Box::new(wire.try_into()?));
-    Ok(adjust.with_labels(
-        decode_labels("subject.labels", &required("subject", wire.subject.as_ref())?.labels)?.into(),
-    ))
 }
 
 impl From<Standing> for v1::Standing {

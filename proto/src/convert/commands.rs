@@ -7,47 +7,55 @@ use holdfast_ledger::capacity::{ReserveOptions, UpstreamAttempt, Wait, WorstCase
 use holdfast_ledger::command::{
     Correct, LowerHold, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
-use holdfast_ledger::{Command, OtherNames};
+use holdfast_ledger::{Command, Details, OtherNames};
 
 use crate::convert::amounts::check_nonzero;
 use crate::convert::labels::{decode_sent, encode_labels};
 use crate::field::{FieldError, InField, name, nonzero, optional_name, required};
-use crate::table::{Decode, convert, encode};
+use crate::table::{Decode, convert, encode, field_types};
 use crate::usage::optional_details;
 use crate::v1;
 use crate::v1::batch_command::Command as Wire;
 
-// The `decode_` functions below read the details and the options. The client crate adds them and the sender.
+// The client crate adds the sender to a message, and the node to a command.
 convert! {
-    Start <=> StartRequest { id, operation }
-    Settle <=> SettleRequest { id, operation, actual, estimated; encode { details: None, rate_tokens: None } }
-    Correct <=> CorrectRequest { id, operation, actual; encode { details: None } }
-    Release <=> ReleaseRequest { id }
-    Renew <=> RenewRequest { id, extend_ms by nonzero }
-    LowerHold <=> LowerHoldRequest { id, operation, amounts, on_budgets; encode { caller_tenant: None } }
+    Start <=> StartRequest { id, operation; decode { caller: None } }
+    Settle <=> SettleRequest { id, operation, actual, estimated, rate_tokens, details; decode { caller: None } }
+    Correct <=> CorrectRequest { id, operation, actual, details; decode { caller: None } }
+    Release <=> ReleaseRequest { id; decode { caller: None } }
+    Renew <=> RenewRequest { id, extend_ms by nonzero; decode { caller: None } }
+    LowerHold <=> LowerHoldRequest {
+        id, operation, amounts, on_budgets;
+        encode { caller_tenant: None }
+        decode { caller: None }
+    }
     WorstCase <=> WorstCase { prompt, capped, uncapped, has_waited }
-    ReportUnknown <=> ReportUnknownRequest { id, operation }
+    ReportUnknown <=> ReportUnknownRequest { id, operation; decode { caller: None } }
+}
+
+field_types! {
+    Details as Option<v1::UsageDetails>: |it| v1::UsageDetails::of(it), |_, wire| optional_details(wire.as_ref());
 }
 
 encode! {
     Reserve => ReserveRequest {
         id, attempt, request, key as idempotency_key;
         // The member that receives the call computes the digest.
-        ledger_only { request_digest }
+        ledger_only { request_digest, options, by_gateway }
         encode {
             labels: encode_labels(&request.labels.named),
             credential_labels: encode_labels(&request.labels.of_credential),
-            options: encode_options(None, &request.other_names),
+            options: encode_options(options.as_deref(), &request.other_names),
         }
     }
     Report => ReportRequest {
-        id, request, key as idempotency_key;
+        id, request, key as idempotency_key, details;
+        ledger_only { by }
         encode {
             by_gateway: false,
             operator: None,
             labels: encode_labels(&request.labels.named),
             credential_labels: encode_labels(&request.labels.of_credential),
-            details: None,
             other_names: encode_other_names(&request.other_names),
         }
     }
@@ -68,7 +76,7 @@ impl TryFrom<&v1::ReportRequest> for Report {
         let key = optional_name("idempotency_key", wire.idempotency_key.as_deref())?;
         request.other_names = decode_other_names("other_names", &wire.other_names)?;
         request.labels = decode_sent(&wire.labels, &wire.credential_labels)?;
-        Ok(Report { id, request, key })
+        Ok(Report { key, details: optional_details(wire.details.as_ref())?, ..Report::new(id, request) })
     }
 }
 
@@ -101,7 +109,8 @@ impl TryFrom<&v1::ReserveRequest> for Reserve {
         let key = optional_name("idempotency_key", wire.idempotency_key.as_deref())?;
         request.other_names = decode_names_in_options(wire.options.as_ref())?;
         request.labels = decode_sent(&wire.labels, &wire.credential_labels)?;
-        Ok(Reserve { id, attempt: wire.attempt, request, request_digest, key })
+        let options = decode_options(wire.options.as_ref())?;
+        Ok(Reserve { attempt: wire.attempt, key, options, ..Reserve::new(id, request_digest, request) })
     }
 }
 
@@ -130,10 +139,10 @@ impl TryFrom<&Wire> for Command {
 
     fn try_from(wire: &Wire) -> Result<Self, FieldError> {
         Ok(match wire {
-            Wire::Reserve(wire) => decode_reserve(wire).in_field("reserve")?,
+            Wire::Reserve(wire) => Command::Reserve(wire.try_into().in_field("reserve")?),
             Wire::Start(wire) => Command::Start(wire.try_into().in_field("start")?),
-            Wire::Settle(wire) => decode_settle(wire).in_field("settle")?,
-            Wire::Correct(wire) => decode_correct(wire).in_field("correct")?,
+            Wire::Settle(wire) => Command::Settle(wire.try_into().in_field("settle")?),
+            Wire::Correct(wire) => Command::Correct(wire.try_into().in_field("correct")?),
             Wire::Renew(wire) => Command::Renew(wire.try_into().in_field("renew")?),
             Wire::Release(wire) => Command::Release(wire.try_into().in_field("release")?),
             Wire::ReportUnknown(wire) => Command::ReportUnknown(wire.try_into().in_field("report_unknown")?),
@@ -173,6 +182,12 @@ pub fn encode_options(
         worst_case: worst_case.as_deref().map(Into::into),
         needs_money: *needs_money,
     })
+}
+
+/// The field `options` of a message that has a settlement.
+#[inline]
+pub(crate) fn encode_rate_tokens(Settle { rate_tokens, .. }: &Settle) -> Option<v1::ReserveOptions> {
+    rate_tokens.is_some().then(|| v1::ReserveOptions { rate_tokens: *rate_tokens, ..Default::default() })
 }
 
 /// Encodes the attempt that follows a reserve.
@@ -217,28 +232,6 @@ pub(crate) fn decode_options(
 
 pub(crate) fn decode_names_in_options(wire: Option<&v1::ReserveOptions>) -> Result<OtherNames, FieldError> {
     wire.map_or(Ok(OtherNames::NONE), |wire| decode_other_names("options.other_names", &wire.other_names))
-}
-
-/// Decodes a reserve with its options.
-pub fn decode_reserve(wire: &v1::ReserveRequest) -> Result<Command, FieldError> {
-    Ok(Command::Reserve(wire.try_into()?).with_options(decode_options(wire.options.as_ref())?))
-}
-
-/// Decodes a settlement with its details and its `rate_tokens`.
-pub fn decode_settle(wire: &v1::SettleRequest) -> Result<Command, FieldError> {
-    Ok(Command::Settle(wire.try_into()?)
-        .with_options(ReserveOptions::for_settlement(wire.rate_tokens))
-        .with_details(optional_details(wire.details.as_ref())?))
-}
-
-/// Decodes a correction with its details.
-pub fn decode_correct(wire: &v1::CorrectRequest) -> Result<Command, FieldError> {
-    Ok(Command::Correct(wire.try_into()?).with_details(optional_details(wire.details.as_ref())?))
-}
-
-/// Decodes a report with its details.
-pub fn decode_report(wire: &v1::ReportRequest) -> Result<Command, FieldError> {
-    Ok(Command::Report(Box::new(wire.try_into()?)).with_details(optional_details(wire.details.as_ref())?))
 }
 
 /// Decodes one command of a batch.

@@ -15,8 +15,8 @@ use crate::words::word;
 
 convert! {
     FreezeScope <=> FreezeScope { tenant, user, route, model, region, kind; encode { labels: Vec::new() } }
-    Freeze <=> LogFreeze { scope, actor, reason }
-    Unfreeze <=> LogUnfreeze { scope, actor, reason }
+    Freeze <=> LogFreeze { scope, actor, reason; decode { labels: Labels::NONE } }
+    Unfreeze <=> LogUnfreeze { scope, actor, reason; decode { labels: Labels::NONE } }
     ResolveUnknown <=> ResolveUnknownRequest { id, actual, actor, reason by decode_operator_reason }
     ResolveUnknown <=> LogResolveUnknown { id, actual, actor, reason }
 }
@@ -77,13 +77,15 @@ macro_rules! freezing {
                     },
                     actor: name("actor", &wire.actor)?,
                     reason: checked_reason(&wire.reason)?,
+                    labels: decode_labels("labels", &wire.labels)?,
                 })
             }
         }
 
         impl From<&$command> for v1::$wire {
-            fn from($command { scope, actor, reason }: &$command) -> Self {
-                let v1::FreezeScope { tenant, user, route, model, region, labels, kind } = scope.into();
+            fn from($command { scope, actor, reason, labels }: &$command) -> Self {
+                let v1::FreezeScope { tenant, user, route, model, region, labels, kind } =
+                    encode_scope(scope, labels);
                 v1::$wire {
                     tenant,
                     user,

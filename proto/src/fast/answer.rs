@@ -52,7 +52,7 @@ pub enum Detail {
 impl Detail {
     /// The detail that the caller of a command needs.
     pub fn of(want: Want, command: &Command) -> Detail {
-        match command.plain() {
+        match command {
             _ if want.receipt => Detail::Whole,
             // An idempotency key may match an earlier reservation, about which the caller knows nothing.
             Command::Reserve(reserve) if reserve.key.is_some() => Detail::Whole,

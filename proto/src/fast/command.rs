@@ -4,20 +4,17 @@
 //! The numbers in the `put_` calls and in the matches are protobuf field numbers; see fast.proto. A known field with
 //! the wrong wire type is an error, and unknown fields are skipped.
 
-use std::sync::Arc;
-
-use holdfast_ledger::capacity::ReserveOptions;
 use holdfast_ledger::command::{
     Correct, Release, Renew, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::limits::LABELS_PER_PLAN_MAX;
-use holdfast_ledger::{Amounts, Command, Details, Labels, OtherNames, ReservationId, SentLabels};
+use holdfast_ledger::{Amounts, Command, Details, Labels, ReservationId, SentLabels};
 use prost::Message;
 
 use crate::convert::commands::{
     check_attempt, check_request, decode_names_in_options, decode_options, decode_sender, encode_options,
-    encode_sender,
+    encode_rate_tokens, encode_sender,
 };
 use crate::convert::labels::put_labels;
 use crate::field::{FieldError, InField, decode_fixed_bytes, required};
@@ -41,10 +38,6 @@ pub struct Head {
     pub start: Option<OperationId>,
     /// Who the message says sends the command.
     pub by: Option<Sender>,
-    /// For a settlement or a correction: its details.
-    pub details: Details,
-    /// For a reserve: its options. For a settlement: only `rate_tokens`.
-    pub options: Option<Arc<ReserveOptions>>,
 }
 
 /// What an answer should have.
@@ -65,25 +58,6 @@ pub struct DecodedCommand {
     pub head: Head,
     /// The command, or what is wrong with it.
     pub command: Result<Command, FieldError>,
-}
-
-/// A command that the streams can carry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommandRef<'a> {
-    /// See [`Command::Reserve`].
-    Reserve(&'a Reserve),
-    /// See [`Command::Start`].
-    Start(&'a Start),
-    /// See [`Command::Settle`].
-    Settle(&'a Settle),
-    /// See [`Command::Release`].
-    Release(&'a Release),
-    /// See [`Command::Correct`].
-    Correct(&'a Correct),
-    /// See [`Command::Renew`].
-    Renew(&'a Renew),
-    /// See [`Command::ReportUnknown`].
-    ReportUnknown(&'a ReportUnknown),
 }
 
 /// The numbers of `FastKind`.
@@ -113,34 +87,41 @@ impl<'a> Content<'a> {
         Content { kind, id, operation, actual: Amounts::NONE, reserve: None, estimated: false, extend_ms: 0 }
     }
 
-    fn from_command(command: CommandRef<'a>, start: Option<&'a OperationId>) -> Self {
-        match command {
-            CommandRef::Reserve(reserve) => {
+    fn from_command(command: &'a Command, start: Option<&'a OperationId>) -> Option<Self> {
+        Some(match command {
+            Command::Reserve(reserve) => {
                 Content { reserve: Some(reserve), ..Content::new(kind::RESERVE, reserve.id, start) }
             }
-            CommandRef::Start(Start { id, operation }) => Content::new(kind::START, *id, Some(operation)),
-            CommandRef::Settle(Settle { id, operation, actual, estimated }) => Content {
+            Command::Start(Start { id, operation, .. }) => Content::new(kind::START, *id, Some(operation)),
+            Command::Settle(Settle { id, operation, actual, estimated, .. }) => Content {
                 actual: *actual,
                 estimated: *estimated,
                 ..Content::new(kind::SETTLE, *id, Some(operation))
             },
-            CommandRef::Release(Release { id }) => Content::new(kind::RELEASE, *id, None),
-            CommandRef::Correct(Correct { id, operation, actual }) => {
+            Command::Release(Release { id, .. }) => Content::new(kind::RELEASE, *id, None),
+            Command::Correct(Correct { id, operation, actual, .. }) => {
                 Content { actual: *actual, ..Content::new(kind::CORRECT, *id, Some(operation)) }
             }
-            CommandRef::Renew(Renew { id, extend_ms }) => {
+            Command::Renew(Renew { id, extend_ms, .. }) => {
                 Content { extend_ms: *extend_ms, ..Content::new(kind::RENEW, *id, None) }
             }
-            CommandRef::ReportUnknown(ReportUnknown { id, operation }) => {
+            Command::ReportUnknown(ReportUnknown { id, operation, .. }) => {
                 Content::new(kind::REPORT_UNKNOWN, *id, Some(operation))
             }
-        }
+            _ => return None,
+        })
     }
 }
 
-/// Appends a command to a `FastRequest`.
-pub fn put_command(out: &mut Vec<u8>, head: &Head, command: CommandRef<'_>) {
-    let content = Content::from_command(command, head.start.as_ref());
+/// The reservation of a command that the streams can carry. `None` for all other commands.
+#[inline]
+pub fn find_streamed_id(command: &Command) -> Option<ReservationId> {
+    Content::from_command(command, None).map(|content| content.id)
+}
+
+/// Appends a command to a `FastRequest`, if the streams [can carry it](find_streamed_id).
+pub fn put_command(out: &mut Vec<u8>, head: &Head, command: &Command) {
+    let Some(content) = Content::from_command(command, head.start.as_ref()) else { return };
     put_message(out, 1, |out| {
         put_number(out, 1, head.correlation);
         put_number(out, 2, content.kind);
@@ -180,11 +161,17 @@ pub fn put_command(out: &mut Vec<u8>, head: &Head, command: CommandRef<'_>) {
             put_labels(out, 17, &labels.named);
             put_labels(out, 18, &labels.of_credential);
         }
-        if !head.details.is_empty() {
-            put_bytes(out, 19, head.details.as_bytes());
+        if !command.details().is_empty() {
+            put_bytes(out, 19, command.details().as_bytes());
         }
-        let other_names = request.map_or(OtherNames::none(), |request| &request.other_names);
-        if let Some(options) = encode_options(head.options.as_deref(), other_names) {
+        let options = match command {
+            Command::Reserve(reserve) => {
+                encode_options(reserve.options.as_deref(), &reserve.request.other_names)
+            }
+            Command::Settle(settle) => encode_rate_tokens(settle),
+            _ => None,
+        };
+        if let Some(options) = options {
             put_bytes(out, 20, &options.encode_to_vec());
         }
     });
@@ -284,7 +271,7 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
         }
     }
 
-    // Read the sender, the labels, the details and the options. An invalid value fails only this command.
+    // Read the sender and the labels. An invalid value fails only this command.
     if by_gateway || caller_tenant.is_some() {
         match decode_sender(by_gateway, caller_tenant) {
             Ok(by) => head.by = by,
@@ -300,45 +287,29 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
             }
         }
     }
-    if let (Some(details), kind::SETTLE | kind::CORRECT) = (raw.details, raw.kind) {
-        match read_details(details) {
-            Ok(details) => head.details = details,
-            Err(error) => {
-                let command = Err(error.inside(if raw.kind == kind::SETTLE { "settle" } else { "correct" }));
-                return Ok(DecodedCommand { head, command });
-            }
-        }
-    }
-    let mut other_names = OtherNames::NONE;
-    if let (Some(options), kind::RESERVE) = (raw.options, raw.kind) {
-        let wire = v1::ReserveOptions::decode(options).map_err(|_| MalformedMessage)?;
-        match (decode_options(Some(&wire)), decode_names_in_options(Some(&wire))) {
-            (Ok(options), Ok(names)) => (head.options, other_names) = (options, names),
-            (Err(error), _) | (_, Err(error)) => {
-                return Ok(DecodedCommand { head, command: Err(error.inside("reserve")) });
-            }
-        }
-    }
-    if let (Some(options), kind::SETTLE) = (raw.options, raw.kind) {
-        let options = v1::ReserveOptions::decode(options).map_err(|_| MalformedMessage)?;
-        head.options = ReserveOptions::for_settlement(options.rate_tokens);
-    }
-
-    let mut command = decode_by_kind(&raw, &mut head);
-    if let Ok(Command::Reserve(Reserve { request, .. })) = &mut command {
-        (request.labels, request.other_names) = (labels, other_names);
+    let options = raw.options.filter(|_| matches!(raw.kind, kind::RESERVE | kind::SETTLE));
+    let options = options.map(v1::ReserveOptions::decode).transpose().map_err(|_| MalformedMessage)?;
+    let mut command = decode_by_kind(&raw, options.as_ref(), &mut head);
+    if let Ok(Command::Reserve(reserve)) = &mut command {
+        reserve.request.labels = labels;
     }
     Ok(DecodedCommand { head, command })
 }
 
 /// Builds the command that `raw.kind` names. A reserve command may also set `head.start`.
 #[inline]
-fn decode_by_kind(raw: &RawCommandFields<'_>, head: &mut Head) -> Result<Command, FieldError> {
+fn decode_by_kind(
+    raw: &RawCommandFields<'_>,
+    options: Option<&v1::ReserveOptions>,
+    head: &mut Head,
+) -> Result<Command, FieldError> {
     match raw.kind {
-        kind::RESERVE => raw.decode_reserve(&mut head.start).in_field("reserve").map(Command::Reserve),
+        kind::RESERVE => {
+            raw.decode_reserve(options, &mut head.start).in_field("reserve").map(Command::Reserve)
+        }
         kind::START => raw.decode_start().in_field("start").map(Command::Start),
-        kind::SETTLE => raw.decode_settle().in_field("settle").map(Command::Settle),
-        kind::RELEASE => raw.decode_id().in_field("release").map(|id| Command::Release(Release { id })),
+        kind::SETTLE => raw.decode_settle(options).in_field("settle").map(Command::Settle),
+        kind::RELEASE => raw.decode_id().in_field("release").map(|id| Command::Release(Release::new(id))),
         kind::CORRECT => raw.decode_correct().in_field("correct").map(Command::Correct),
         kind::RENEW => raw.decode_renew().in_field("renew").map(Command::Renew),
         kind::REPORT_UNKNOWN => {
@@ -385,47 +356,63 @@ impl RawCommandFields<'_> {
         read_amounts(self.actual.unwrap_or_default()).in_field("actual")
     }
 
-    fn decode_reserve(&self, start: &mut Option<OperationId>) -> Result<Reserve, FieldError> {
+    fn decode_details(&self) -> Result<Details, FieldError> {
+        self.details.map_or(Ok(Details::NONE), read_details)
+    }
+
+    fn decode_reserve(
+        &self,
+        options: Option<&v1::ReserveOptions>,
+        start: &mut Option<OperationId>,
+    ) -> Result<Reserve, FieldError> {
         let id = self.decode_id()?;
         let attempt = self.attempt as u32;
         check_attempt(attempt)?;
-        let request = read_request(required("request", self.request)?).in_field("request")?;
+        let mut request = read_request(required("request", self.request)?).in_field("request")?;
         let request_digest = check_request(&request)?;
         let key = self.key.map(|key| read_name("idempotency_key", key)).transpose()?;
         if !self.operation.is_empty() {
             *start = Some(self.decode_operation()?);
         }
-        Ok(Reserve { id, attempt, request, request_digest, key })
+        request.other_names = decode_names_in_options(options)?;
+        Ok(Reserve {
+            attempt,
+            key,
+            options: decode_options(options)?,
+            ..Reserve::new(id, request_digest, request)
+        })
     }
 
     fn decode_start(&self) -> Result<Start, FieldError> {
-        Ok(Start { id: self.decode_id()?, operation: self.decode_operation()? })
+        Ok(Start::new(self.decode_id()?, self.decode_operation()?))
     }
 
-    fn decode_settle(&self) -> Result<Settle, FieldError> {
+    fn decode_settle(&self, options: Option<&v1::ReserveOptions>) -> Result<Settle, FieldError> {
         let id = self.decode_id()?;
         let operation = self.decode_operation()?;
-        Ok(Settle { id, operation, actual: self.decode_actual()?, estimated: self.estimated })
+        Ok(Settle {
+            estimated: self.estimated,
+            rate_tokens: options.and_then(|options| options.rate_tokens),
+            details: self.decode_details()?,
+            ..Settle::new(id, operation, self.decode_actual()?)
+        })
     }
 
     fn decode_correct(&self) -> Result<Correct, FieldError> {
-        Ok(Correct {
-            id: self.decode_id()?,
-            operation: self.decode_operation()?,
-            actual: self.decode_actual()?,
-        })
+        let correct = Correct::new(self.decode_id()?, self.decode_operation()?, self.decode_actual()?);
+        Ok(Correct { details: self.decode_details()?, ..correct })
     }
 
     fn decode_renew(&self) -> Result<Renew, FieldError> {
         let id = self.decode_id()?;
         match self.extend_ms {
             0 => Err(FieldError::missing("extend_ms")),
-            extend_ms => Ok(Renew { id, extend_ms }),
+            extend_ms => Ok(Renew::new(id, extend_ms)),
         }
     }
 
     fn decode_report_unknown(&self) -> Result<ReportUnknown, FieldError> {
-        Ok(ReportUnknown { id: self.decode_id()?, operation: self.decode_operation()? })
+        Ok(ReportUnknown::new(self.decode_id()?, self.decode_operation()?))
     }
 }
 

@@ -10,7 +10,7 @@ pub use answer::{
     Decision, Detail, FastAnswer, FastDone, Heard, Reply, decided_for, read_answer, write_answers,
 };
 pub use codec::BytesCodec;
-pub use command::{CommandRef, DecodedCommand, Head, Want, put_command, read_command};
+pub use command::{DecodedCommand, Head, Want, find_streamed_id, put_command, read_command};
 pub use receipt::Changes;
 pub(crate) use receipt::put_receipt;
 

@@ -1,7 +1,7 @@
 //! Stored commands. They have their own messages, so that changes of the public messages do not affect stored data.
 //!
-//! This file converts the ledger's commands to and from those messages in the Raft log. `Command::Sent` wraps another
-//! command with its sender, labels, details and options.
+//! This file converts the ledger's commands to and from those messages in the Raft log. The message of a command lacks its
+//! sender, labels, details and options. They are fields of the `LogCommand` around it.
 
 use bytes::Bytes;
 use holdfast_ledger::command::{
@@ -12,10 +12,10 @@ use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::plan::PlanError;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::usage::AddRuns;
-use holdfast_ledger::{Command, SentLabels};
+use holdfast_ledger::{Command, Details};
 
 use crate::convert::commands::{
-    decode_names_in_options, decode_options, decode_sender, encode_options, encode_sender,
+    decode_names_in_options, decode_options, decode_sender, encode_options, encode_rate_tokens, encode_sender,
 };
 use crate::convert::labels::{decode_sent, encode_labels};
 use crate::convert::plans::{PlanParser, parse_plan};
@@ -37,7 +37,6 @@ variants! {
         WriteEntry,
     }
     encode {
-        Command::Sent { command, .. } => encode_variant(command),
         Command::PublishPlan(publish) => Wire::PublishPlan(publish.into()),
         Command::UnreadablePlan(publish) => Wire::PublishPlan(publish.into()),
         Command::Tick => Wire::Tick(v1::LogTick {}),
@@ -56,15 +55,21 @@ variants! {
 }
 
 convert! {
-    Reserve <=> LogReserve { id, attempt, request, request_digest, key as idempotency_key }
-    Start <=> LogStart { id, operation }
-    Settle <=> LogSettle { id, operation, actual, estimated }
-    Correct <=> LogCorrect { id, operation, actual }
-    Release <=> LogRelease { id }
-    Renew <=> LogRenew { id, extend_ms }
-    LowerHold <=> LogLowerHold { id, operation, amounts, on_budgets }
-    ReportUnknown <=> LogReportUnknown { id, operation }
-    Report <=> LogReport { id, request, key as idempotency_key }
+    Reserve <=> LogReserve {
+        id, attempt, request, request_digest, key as idempotency_key;
+        decode { options: None, by_gateway: false }
+    }
+    Start <=> LogStart { id, operation; decode { caller: None } }
+    Settle <=> LogSettle {
+        id, operation, actual, estimated;
+        decode { rate_tokens: None, details: Details::NONE, caller: None }
+    }
+    Correct <=> LogCorrect { id, operation, actual; decode { details: Details::NONE, caller: None } }
+    Release <=> LogRelease { id; decode { caller: None } }
+    Renew <=> LogRenew { id, extend_ms; decode { caller: None } }
+    LowerHold <=> LogLowerHold { id, operation, amounts, on_budgets; decode { caller: None } }
+    ReportUnknown <=> LogReportUnknown { id, operation; decode { caller: None } }
+    Report <=> LogReport { id, request, key as idempotency_key; decode { details: Details::NONE, by: None } }
 }
 
 // Only the document is stored. Every member parses it again.
@@ -77,20 +82,26 @@ nested! { AddRuns as AddRunsRequest: |it| it.into(), |wire| wire.try_into(); }
 
 impl From<&Command> for v1::LogCommand {
     fn from(command: &Command) -> Self {
-        let by = if let Command::Sent { by, .. } = command { by.as_ref() } else { None };
-        let (by_gateway, caller_tenant) = encode_sender(by);
-        let options = Some(command.options()).filter(|options| options.matter_to_book());
+        let by = command.sender();
+        let (by_gateway, caller_tenant) = encode_sender(by.as_ref());
+        let options = match command {
+            Command::Settle(settle) => encode_rate_tokens(settle),
+            _ => encode_options(
+                Some(command.options()).filter(|options| options.matter_to_book()),
+                command.other_names(),
+            ),
+        };
         v1::LogCommand {
             command: Some(encode_variant(command)),
             by_gateway,
             caller_tenant: caller_tenant.map(str::to_owned),
-            operator: if let Some(Sender::Operator(name)) = by { Some(name.to_string()) } else { None },
-            labels: encode_labels(&command.labels().named),
-            credential_labels: encode_labels(&command.labels().of_credential),
-            details: Bytes::copy_from_slice(command.details()),
+            operator: if let Some(Sender::Operator(name)) = &by { Some(name.to_string()) } else { None },
+            labels: encode_labels(command.labels()),
+            credential_labels: encode_labels(&command.request_labels().of_credential),
+            details: Bytes::copy_from_slice(command.details().as_bytes()),
             // Store only the options that affect the ledger's state. Those for waiting in the leader's queue are
             // cleared.
-            options: encode_options(options, command.other_names()).map(|options| v1::ReserveOptions {
+            options: options.map(|options| v1::ReserveOptions {
                 wait_ms: 0,
                 place: None,
                 next_attempt: None,
@@ -112,22 +123,24 @@ pub(super) fn decode_command(
     wire: &v1::LogCommand,
     parse: &mut PlanParser<'_>,
 ) -> Result<Command, FieldError> {
-    let command = match required("command", wire.command.as_ref())? {
+    let mut command = match required("command", wire.command.as_ref())? {
         Wire::PublishPlan(publish) => decode_publish(publish, parse)?,
         other => decode_variant(other)?,
     };
     let by = decode_sender(wire.by_gateway, wire.caller_tenant.as_deref())?;
     let by = by.or(Option::<ActorName>::from_wire("operator", &wire.operator)?.map(Sender::Operator));
-    let command = command.with_other_names(decode_names_in_options(wire.options.as_ref())?);
-    let labels = decode_sent(&wire.labels, &wire.credential_labels)?;
-    let details = decode_details(&wire.details)?;
-    let options = decode_options(wire.options.as_ref())?;
-    let command = if by.is_none() && options.is_none() && details.is_empty() {
-        command
-    } else {
-        Command::Sent { by, labels: SentLabels::NONE, details, options, command: Box::new(command) }
-    };
-    Ok(command.with_labels(labels))
+    match &mut command {
+        Command::Reserve(reserve) => reserve.options = decode_options(wire.options.as_ref())?,
+        Command::Settle(settle) => {
+            settle.rate_tokens = wire.options.as_ref().and_then(|options| options.rate_tokens)
+        }
+        _ => {}
+    }
+    command.set_details(decode_details(&wire.details)?);
+    Ok(command
+        .with_other_names(decode_names_in_options(wire.options.as_ref())?)
+        .with_labels(decode_sent(&wire.labels, &wire.credential_labels)?)
+        .sent_by(by.as_ref()))
 }
 
 /// The active rules version decides which documents are valid, and every running node supports it (`RaiseRules`). So a

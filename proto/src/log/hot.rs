@@ -30,21 +30,26 @@ const DIGEST_BYTES: usize = 32;
 /// The tag and the length of a field take one byte each, if its content is shorter than 128 bytes.
 const SHORT_HEAD_BYTES: usize = 2;
 
-/// Appends the length and the bytes of a `LogCommand`. False if it is not one of the four commands, or has labels or other names.
+/// Appends the length and the bytes of a `LogCommand`. False if it is not one of the four commands, or if the
+/// `LogCommand` needs a field beside the command's own message.
 pub(super) fn encode(command: &Command, out: &mut Vec<u8>) -> bool {
     match command {
-        Command::Reserve(reserve)
-            if reserve.request.labels.is_empty() && reserve.request.other_names.is_empty() =>
+        Command::Reserve(reserve @ Reserve { request, options: None, by_gateway: false, .. })
+            if request.labels.is_empty() && request.other_names.is_empty() =>
         {
             put_reserve(out, reserve)
         }
-        Command::Start(Start { id, operation }) => {
+        Command::Start(Start { id, operation, caller: None }) => {
             begin_command(out, 2, SHORT_HEAD_BYTES + ID_BYTES + field_len(operation.as_str().len()));
             put_bytes(out, 1, &id.0.to_be_bytes());
             put_bytes(out, 2, operation.as_str().as_bytes());
         }
-        Command::Settle(settle) => put_settle(out, settle),
-        Command::Release(Release { id }) => {
+        Command::Settle(settle @ Settle { rate_tokens: None, details, caller: None, .. })
+            if details.is_empty() =>
+        {
+            put_settle(out, settle)
+        }
+        Command::Release(Release { id, caller: None }) => {
             begin_command(out, 4, SHORT_HEAD_BYTES + ID_BYTES);
             put_bytes(out, 1, &id.0.to_be_bytes());
         }
@@ -77,7 +82,7 @@ fn put_reserve(out: &mut Vec<u8>, reserve: &Reserve) {
 }
 
 #[inline]
-fn put_settle(out: &mut Vec<u8>, Settle { id, operation, actual, estimated }: &Settle) {
+fn put_settle(out: &mut Vec<u8>, Settle { id, operation, actual, estimated, .. }: &Settle) {
     let estimated = u64::from(*estimated);
     let body_len = SHORT_HEAD_BYTES
         + ID_BYTES
@@ -193,15 +198,18 @@ pub(super) fn decode(bytes: &[u8], commands: &mut Vec<Command>) -> Option<()> {
             request: read_request(body.read_message(3)?)?,
             request_digest: body.read_bytes(4)?.try_into().ok()?,
             key: body.read_optional_name(5)?,
+            options: None,
+            by_gateway: false,
         })),
-        2 => commands.push(Command::Start(Start { id, operation: body.read_name(2)? })),
-        3 => commands.push(Command::Settle(Settle {
-            id,
-            operation: body.read_name(2)?,
-            actual: read_amounts(&mut body, 3)?,
-            estimated: body.read_varint(4)?.unwrap_or(0) != 0,
-        })),
-        4 => commands.push(Command::Release(Release { id })),
+        2 => commands.push(Command::Start(Start::new(id, body.read_name(2)?))),
+        3 => {
+            let settle = Settle::new(id, body.read_name(2)?, read_amounts(&mut body, 3)?);
+            commands.push(Command::Settle(Settle {
+                estimated: body.read_varint(4)?.unwrap_or(0) != 0,
+                ..settle
+            }));
+        }
+        4 => commands.push(Command::Release(Release::new(id))),
         _ => return None,
     }
     // Unread bytes mean that the form is not canonical, so undo the push.

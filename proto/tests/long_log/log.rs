@@ -261,11 +261,11 @@ impl Log {
         let id = ReservationId::from_parts(self.now_ms - behind_ms, self.number());
         self.reservations.push(id);
         if self.random.random_ratio(2, 3) {
-            self.later.push_back(Command::Start(Start { id, operation: "op".parse().unwrap() }));
+            self.later.push_back(Command::Start(Start::new(id, "op".parse().unwrap())));
         }
         let key = self.random.random_ratio(1, 8).then(|| format!("key{}", id.0 % 50).parse().unwrap());
         let request_digest = request.digest();
-        Command::Reserve(Reserve { id, attempt: 2, request, request_digest, key })
+        Command::Reserve(Reserve { attempt: 2, key, ..Reserve::new(id, request_digest, request) })
     }
 
     /// One of the last reservations.
@@ -281,13 +281,13 @@ impl Log {
     fn next_step(&mut self) -> Option<Command> {
         let next = self.later.pop_front()?;
         let after = match &next {
-            Command::Start(Start { id, operation }) => {
+            Command::Start(Start { id, operation, .. }) => {
                 let (actual, estimated) = (self.amounts(), self.random.random_ratio(1, 3));
-                Some(Command::Settle(Settle { id: *id, operation: operation.clone(), actual, estimated }))
+                Some(Command::Settle(Settle { estimated, ..Settle::new(*id, operation.clone(), actual) }))
             }
             Command::Settle(Settle { id, operation, estimated: true, .. }) => {
                 let actual = self.amounts();
-                Some(Command::Correct(Correct { id: *id, operation: operation.clone(), actual }))
+                Some(Command::Correct(Correct::new(*id, operation.clone(), actual)))
             }
             _ => None,
         };
@@ -315,22 +315,22 @@ impl Log {
                 let user = self.random.random_ratio(3, 4).then(|| self.random.random_range(0..9));
                 self.reserve(tenant, user)
             }
-            55..60 => Command::Start(Start { id, operation }),
+            55..60 => Command::Start(Start::new(id, operation)),
             60..68 => {
                 let (actual, estimated) = (self.amounts(), self.random.random_ratio(1, 5));
-                Command::Settle(Settle { id, operation, actual, estimated })
+                Command::Settle(Settle { estimated, ..Settle::new(id, operation, actual) })
             }
-            68..73 => Command::Correct(Correct { id, operation, actual: self.amounts() }),
-            73..84 => Command::Release(Release { id }),
-            84..90 => Command::Renew(Renew { id, extend_ms: self.random.random_range(1..20_000) }),
-            90..93 => Command::ReportUnknown(ReportUnknown { id, operation }),
+            68..73 => Command::Correct(Correct::new(id, operation, self.amounts())),
+            73..84 => Command::Release(Release::new(id)),
+            84..90 => Command::Renew(Renew::new(id, self.random.random_range(1..20_000))),
+            90..93 => Command::ReportUnknown(ReportUnknown::new(id, operation)),
             93..98 => Command::ResolveUnknown(ResolveUnknown {
                 id,
                 actual: self.amounts().with(Unit::Micros, 3),
                 actor: actor(),
                 reason: "test".to_owned(),
             }),
-            _ => Command::Release(Release { id: ReservationId::from_parts(self.now_ms, self.number()) }),
+            _ => Command::Release(Release::new(ReservationId::from_parts(self.now_ms, self.number()))),
         }
     }
 
@@ -353,7 +353,10 @@ impl Log {
         let Command::Reserve(Reserve { id, request, key, .. }) = self.reserve(tenant, Some(user)) else {
             unreachable!()
         };
-        Command::Report(Box::new(Report { id, request: Request { minimum: Amounts::NONE, ..request }, key }))
+        Command::Report(Box::new(Report {
+            key,
+            ..Report::new(id, Request { minimum: Amounts::NONE, ..request })
+        }))
     }
 
     /// An operator's refund of a booking, whole or in part. If the id has no booking, an operator's report or verdict.
@@ -420,8 +423,18 @@ impl Log {
                 let number = self.random.random_range(0..4);
                 self.set_tenant(tenant, number)?
             }
-            45..50 => Command::Freeze(Freeze { scope, actor: actor(), reason: "test".to_owned() }),
-            50..58 => Command::Unfreeze(Unfreeze { scope, actor: actor(), reason: "test".to_owned() }),
+            45..50 => Command::Freeze(Freeze {
+                scope,
+                actor: actor(),
+                reason: "test".to_owned(),
+                labels: Default::default(),
+            }),
+            50..58 => Command::Unfreeze(Unfreeze {
+                scope,
+                actor: actor(),
+                reason: "test".to_owned(),
+                labels: Default::default(),
+            }),
             58..75 => self.adjust(tenant)?,
             #[cfg(not(before_0_2_0))]
             75..90 if self.rules_version >= SHARDS => self.issue_shard(tenant),
@@ -470,6 +483,7 @@ impl Log {
             what,
             actor: actor(),
             reason,
+            labels: Default::default(),
         })))
     }
 

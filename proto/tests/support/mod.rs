@@ -193,24 +193,22 @@ impl Random {
         }
         let request_digest = request.digest();
         let attempt = self.0.random_range(1..=u32::MAX);
-        Reserve { id: self.id(), attempt, request, request_digest, key: self.maybe(Random::name) }
+        Reserve { attempt, key: self.maybe(Random::name), ..Reserve::new(self.id(), request_digest, request) }
     }
 
     /// A command that the batched stream supports.
     pub fn batched(&mut self) -> Command {
         match self.0.random_range(0..7) {
             0 => Command::Reserve(self.reserve()),
-            1 => Command::Start(Start { id: self.id(), operation: self.name() }),
+            1 => Command::Start(Start::new(self.id(), self.name())),
             2 => Command::Settle(Settle {
-                id: self.id(),
-                operation: self.name(),
-                actual: self.amounts(),
                 estimated: self.flip(),
+                ..Settle::new(self.id(), self.name(), self.amounts())
             }),
-            6 => Command::Correct(Correct { id: self.id(), operation: self.name(), actual: self.amounts() }),
-            3 => Command::Release(Release { id: self.id() }),
-            4 => Command::Renew(Renew { id: self.id(), extend_ms: self.number().max(1) }),
-            _ => Command::ReportUnknown(ReportUnknown { id: self.id(), operation: self.name() }),
+            6 => Command::Correct(Correct::new(self.id(), self.name(), self.amounts())),
+            3 => Command::Release(Release::new(self.id())),
+            4 => Command::Renew(Renew::new(self.id(), self.number().max(1))),
+            _ => Command::ReportUnknown(ReportUnknown::new(self.id(), self.name())),
         }
     }
 
@@ -246,12 +244,12 @@ impl Random {
 
     pub fn unfreeze(&mut self) -> Unfreeze {
         let reason = format!("because {}", self.text());
-        Unfreeze { scope: self.freeze_scope(), actor: self.name(), reason }
+        Unfreeze { scope: self.freeze_scope(), actor: self.name(), reason, labels: Default::default() }
     }
 
     pub fn freeze(&mut self) -> Freeze {
-        let Unfreeze { scope, actor, reason } = self.unfreeze();
-        Freeze { scope, actor, reason }
+        let Unfreeze { scope, actor, reason, .. } = self.unfreeze();
+        Freeze { scope, actor, reason, labels: Default::default() }
     }
 
     pub fn resolve_unknown(&mut self) -> ResolveUnknown {
@@ -289,6 +287,7 @@ impl Random {
             what,
             actor: self.name(),
             reason: format!("because {}", self.text()),
+            labels: Default::default(),
         }
     }
 
@@ -304,8 +303,7 @@ impl Random {
 
     pub fn adjustment_receipt(&mut self) -> Arc<AdjustmentReceipt> {
         Arc::new(AdjustmentReceipt {
-            labels: self.labels(),
-            command: self.adjust(),
+            command: Adjust { labels: self.labels(), ..self.adjust() },
             unit: self.unit(),
             at_ms: self.number(),
             revision: self.number(),

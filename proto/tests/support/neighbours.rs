@@ -26,7 +26,7 @@ impl Random {
         let mut amounts = self.amounts();
         amounts.set(Unit::Slots, None);
         let request = Request { amounts, minimum: Amounts::NONE, hold_ttl_ms: None, ..self.request() };
-        Command::Report(Box::new(Report { id: self.id(), request, key: self.maybe(Random::name) }))
+        Command::Report(Box::new(Report { key: self.maybe(Random::name), ..Report::new(self.id(), request) }))
     }
 
     fn act(&mut self) -> Box<Act> {

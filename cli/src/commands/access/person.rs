@@ -104,7 +104,7 @@ async fn unfreeze_name(settings: &Settings, client: &Client, stop: Stop, tenant:
     let failure = |error| calls::failure("person unfreeze", error);
     let scope = FreezeScope::of_person(tenant.clone(), stop.user.clone());
     let answer = client
-        .unfreeze(&Unfreeze { scope, actor: named_actor()?, reason: stop.reason })
+        .unfreeze(&Unfreeze { scope, actor: named_actor()?, reason: stop.reason, labels: Default::default() })
         .await
         .map_err(failure)?;
     let person = client.person(stop.user.as_str()).await.map_err(failure)?.person.unwrap_or_default();

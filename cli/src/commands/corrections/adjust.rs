@@ -85,8 +85,9 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let id = args.id.or(of_key).unwrap_or_else(|| AdjustmentId::from_parts(now_ms, rand::random()));
     let lineage = Arc::new(subject.key());
     let reason = args.reason;
-    let adjust = Adjust { id, lineage, epoch_start_ms: args.epoch, what, actor, reason };
-    let answer = match client.with_labels(subject.labels()).adjust(&adjust).await {
+    let adjust =
+        Adjust { id, lineage, epoch_start_ms: args.epoch, what, actor, reason, labels: subject.labels() };
+    let answer = match client.adjust(&adjust).await {
         Ok(answer) => answer,
         Err(error) => {
             let advice = match &error {

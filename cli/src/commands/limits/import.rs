@@ -227,8 +227,9 @@ async fn set_spent(client: &Client, plan: &Plan, budgets: &[&(Row, Spending)]) -
             what: Adjustment::SetUsed(spent.micros),
             actor: actor.clone(),
             reason: Spending::REASON.to_owned(),
+            labels: subject.labels(),
         };
-        let adjusted = client.with_labels(subject.labels()).adjust(&adjust).await;
+        let adjusted = client.adjust(&adjust).await;
         adjusted.map(|_| true).map_err(|error| calls::failure(&what, error))
     };
     for budgets in budgets.chunks(AMOUNTS_AT_ONCE) {

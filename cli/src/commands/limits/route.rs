@@ -55,7 +55,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let Subject { route, tenant, user, model, region, labels, reason } = subject;
     let scope = FreezeScope { model, region, ..FreezeScope::of_route(tenant, user, route) };
     let labels = labels.read()?;
-    let client = calls::client(settings)?.with_labels(labels.clone());
+    let client = calls::client(settings)?;
     let actor = named_actor()?;
     let (what, changed_text, unchanged_text) = if is_freeze {
         ("route freeze", "frozen", "frozen already")
@@ -72,7 +72,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let mut text = String::new();
     // A model may have another name in the plan's prices, so one command can affect several freezes.
     for scope in list_freeze_scopes(plan.as_ref(), &scope) {
-        let freeze = Freeze { scope, actor: actor.clone(), reason: reason.clone() };
+        let freeze = Freeze { scope, actor: actor.clone(), reason: reason.clone(), labels: labels.clone() };
         let (changed, revision) = match send(&client, is_freeze, &freeze).await {
             Ok(answer) => answer,
             Err(error) => return Err(explain_error(&client, what, &freeze.scope, error).await),
@@ -86,7 +86,9 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         };
     }
     let warning = if !is_freeze {
-        warn_after_unfreeze(&client, &scope).await.map(|warning| format!("{warning}; lift it with --model"))
+        warn_after_unfreeze(&client, &scope, &labels)
+            .await
+            .map(|warning| format!("{warning}; lift it with --model"))
     } else if let Some(plan) = &plan {
         warn_of_freeze(&client, plan, &scope, &labels).await
     } else {
@@ -100,8 +102,11 @@ async fn send(client: &Client, is_freeze: bool, freeze: &Freeze) -> Result<(bool
     if is_freeze {
         return client.freeze(freeze).await.map(|done| (done.changed, done.revision));
     }
-    let Freeze { scope, actor, reason } = freeze.clone();
-    client.unfreeze(&Unfreeze { scope, actor, reason }).await.map(|done| (done.changed, done.revision))
+    let Freeze { scope, actor, reason, labels } = freeze.clone();
+    client
+        .unfreeze(&Unfreeze { scope, actor, reason, labels })
+        .await
+        .map(|done| (done.changed, done.revision))
 }
 
 async fn explain_error(client: &Client, what: &str, scope: &FreezeScope, error: CallError) -> Failure {

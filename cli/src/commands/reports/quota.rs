@@ -41,12 +41,11 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let labels = labels.read()?;
     let client = calls::client(settings)?;
     choices::check_labels(&client, &labels, tenant.is_some()).await?;
-    let client = client.with_labels(labels);
     let client = if stale { client.with_stale_reads() } else { client };
     let answer = match (tenant, shadow) {
-        (None, _) => client.quota_global().await,
-        (Some(tenant), false) => client.quota(tenant, user).await,
-        (Some(tenant), true) => client.quota_in_shadow(tenant, user).await,
+        (None, _) => client.quota_global(&labels).await,
+        (Some(tenant), false) => client.quota_with(tenant, user, &labels).await,
+        (Some(tenant), true) => client.quota_in_shadow(tenant, user, &labels).await,
     };
     let whose = tenant.unwrap_or("the global level");
     let quota = answer.map_err(|error| calls::failure(&format!("quota of {whose}"), error))?;

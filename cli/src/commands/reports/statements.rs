@@ -51,16 +51,15 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let request = v1::ListStatementsRequest { tenant, user, limit, epoch_start_ms: epoch, stale };
     let client = calls::client(settings)?;
     choices::check_labels(&client, &labels, !global).await?;
-    let client = client.with_labels(labels);
     let titles = ["limit", "user", "epoch", "unit", "used", "held"];
     let mut list = Listing::new(settings.output, "statements", titles);
     let mut after = String::new();
     let mut money = Money::default();
     loop {
         let page = if global {
-            client.statements_global(request.clone()).await
+            client.statements_global(request.clone(), &labels).await
         } else {
-            client.statements_page(request.clone(), &after).await
+            client.statements_page(request.clone(), &labels, &after).await
         };
         let page = page.map_err(|error| calls::failure(&what, error))?;
         let units = page.statements.iter().map(|statement| statement.unit);

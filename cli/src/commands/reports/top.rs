@@ -172,10 +172,7 @@ async fn traffic(client: &Client, args: &Args) -> Outcome<Traffic> {
 async fn query_limit(settings: &Settings, client: &Client, args: &Args) -> Outcome<QueryResult> {
     let plan = read_active_plan(client).await?;
     let limit = choose_limit(&plan, args)?.clone();
-    let top = client
-        .with_labels(args.labels.read()?)
-        .top(limit.id.as_str(), args.tenant.as_deref(), args.most)
-        .await;
+    let top = client.top(limit.id.as_str(), args.tenant.as_deref(), &args.labels.read()?, args.most).await;
     let top = top.map_err(|error| calls::failure(&format!("top of {}", limit.id), error))?;
     let document = top_document(&limit, plan.currency.as_deref(), &top);
     let text = if settings.output.is_json() {

@@ -28,6 +28,6 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let Args { id, operation, actual } = args;
     let client = calls::client(settings)?;
     let actual = money::resolve_amounts(&client, &actual).await?;
-    let correct = Correct { id, operation, actual };
+    let correct = Correct::new(id, operation, actual);
     reservation::submit(settings, &client, &format!("correct {id}"), Command::Correct(correct)).await
 }

@@ -20,5 +20,5 @@ pub struct Args {
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let Args { id } = args;
     let client = calls::client(settings)?;
-    reservation::submit(settings, &client, &format!("release {id}"), Command::Release(Release { id })).await
+    reservation::submit(settings, &client, &format!("release {id}"), Command::Release(Release::new(id))).await
 }

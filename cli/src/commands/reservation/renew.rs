@@ -24,6 +24,6 @@ pub struct Args {
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let Args { id, extend_ms } = args;
     let client = calls::client(settings)?;
-    reservation::submit(settings, &client, &format!("renew {id}"), Command::Renew(Renew { id, extend_ms }))
+    reservation::submit(settings, &client, &format!("renew {id}"), Command::Renew(Renew::new(id, extend_ms)))
         .await
 }

@@ -58,13 +58,13 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         model,
         region,
         other_names: Default::default(),
-        labels: Default::default(),
+        labels: labels.sort_by_source(&client).await?,
         amounts,
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
     };
-    let labelled = client.with_labels(labels.sort_by_source(&client).await?).as_operator(&named_actor()?);
-    let decided = labelled.report(&Report { id, request, key }).await.map_err(|error| {
+    let operator = client.as_operator(&named_actor()?);
+    let decided = operator.report(&Report { key, ..Report::new(id, request) }).await.map_err(|error| {
         let is_unknown = matches!(error, CallError::Unknown(_));
         let failure = calls::failure(&format!("report {id}"), error);
         if is_unknown {

@@ -62,8 +62,12 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     };
     let labels = args.labels.sort_by_source(&client).await?;
     let request = request(&client, id, args).await?;
-    let labelled = client.with_labels(labels);
-    let mut reserving = std::pin::pin!(labelled.reserve(request));
+    let request = labels.named.iter().fold(request, |request, (name, value)| request.label(name, value));
+    let request = labels
+        .of_credential
+        .iter()
+        .fold(request, |request, (name, value)| request.credential_label(name, value));
+    let mut reserving = std::pin::pin!(client.reserve(request));
     let answer = match tokio::time::timeout(Duration::from_secs(1), &mut reserving).await {
         Ok(answer) => answer,
         Err(_) => {

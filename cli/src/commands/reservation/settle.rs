@@ -31,6 +31,6 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let Args { id, operation, actual, estimated } = args;
     let client = calls::client(settings)?;
     let actual = money::resolve_amounts(&client, &actual).await?;
-    let settle = Settle { id, operation, actual, estimated };
+    let settle = Settle { estimated, ..Settle::new(id, operation, actual) };
     reservation::submit(settings, &client, &format!("settle {id}"), Command::Settle(settle)).await
 }

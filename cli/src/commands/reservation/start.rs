@@ -23,6 +23,6 @@ pub struct Args {
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let Args { id, operation } = args;
     let client = calls::client(settings)?;
-    reservation::submit(settings, &client, &format!("start {id}"), Command::Start(Start { id, operation }))
+    reservation::submit(settings, &client, &format!("start {id}"), Command::Start(Start::new(id, operation)))
         .await
 }

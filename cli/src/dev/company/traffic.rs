@@ -56,7 +56,7 @@ impl Company {
 async fn spent_usd(client: &Client, limit: &str, department: &str) -> Outcome<u64> {
     let labels =
         Labels::new([("department", department)]).map_err(|error| Failure::failed(error.to_string()))?;
-    let quota = client.with_labels(labels).quota_global().await;
+    let quota = client.quota_global(&labels).await;
     let quota = quota.map_err(|error| calls::failure(&format!("quota of {department}"), error))?;
     Ok(quota.lines.iter().find(|line| line.limit_id == limit).map_or(0, |line| line.used / USD))
 }

@@ -110,15 +110,14 @@ impl Player<'_> {
         let named = run.map_or(Ok(Labels::NONE), |run| labels("run", run))?;
         let sent = SentLabels { named, of_credential: labels(KEY, call.caller.key)? };
         let id = ReservationId::from_parts(at_ms, rand::random());
-        let reserve =
-            Reserve { id, attempt: 1, request_digest: request.digest(), request: request.clone(), key: None };
+        let reserve = Reserve::new(id, request.digest(), request.clone());
         let reserve = Command::Reserve(reserve).with_labels(sent.clone()).sent_by(Some(&Sender::Gateway));
         if let Answer::Refused(refusal) = self.past.apply(at_ms, reserve) {
             let rejection = refusal.rejection().ok_or_else(|| make_failure(format!("{refusal:?}")))?;
             return self.report_refusal(at_ms, request, sent.of_credential, rejection);
         }
         let operation: holdfast_ledger::ids::OperationId = parse_name(&id.to_string())?;
-        self.apply_or_fail(at_ms, Command::Start(Start { id, operation: operation.clone() }))?;
+        self.apply_or_fail(at_ms, Command::Start(Start::new(id, operation.clone())))?;
         let Some(lasts_ms) = call.lasts_ms else { return Ok(()) };
         let used = if call.status == 200 { call.tokens } else { TokenClasses::default() };
         let details = v1::UsageDetails {
@@ -130,9 +129,11 @@ impl Player<'_> {
             price_generation: 1,
             ..usage::priced(price_of(&self.plan, call.model), used, None)
         };
-        let settle = Settle { id, operation, actual: self.amounts(call.model, used), estimated: false };
-        self.running
-            .insert((at_ms + lasts_ms, id), Command::Settle(settle).with_details(usage::details(details)));
+        let settle = Settle::new(id, operation, self.amounts(call.model, used));
+        self.running.insert(
+            (at_ms + lasts_ms, id),
+            Command::Settle(Settle { details: usage::details(details), ..settle }),
+        );
         Ok(())
     }
 
@@ -170,9 +171,13 @@ impl Player<'_> {
             .ok_or_else(|| make_failure(format!("no route for {}", caller.key)))?;
         let scope = FreezeScope::of_route(request.tenant, request.user, route.name.clone());
         let reason = "its secret was found in a public repository".to_owned();
-        let freeze = Command::Freeze(Freeze { scope, actor: parse_name(OPERATOR)?, reason });
-        let of_key = SentLabels { named: Labels::NONE, of_credential: labels(KEY, caller.key)? };
-        self.apply_or_fail(at_ms, freeze.with_labels(of_key))
+        let freeze = Command::Freeze(Freeze {
+            scope,
+            actor: parse_name(OPERATOR)?,
+            reason,
+            labels: labels(KEY, caller.key)?,
+        });
+        self.apply_or_fail(at_ms, freeze)
     }
 
     /// Settles the requests that end by `due_ms`. Each is settled at its own end, or at `latest_ms` if that is earlier.

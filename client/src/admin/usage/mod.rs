@@ -4,9 +4,11 @@ mod disputes;
 pub(crate) mod record;
 mod reports;
 
+use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::traffic::TRAFFIC_HOUR_MS;
 use holdfast_proto::v1::{self, methods};
 
+use crate::Labels;
 use crate::client::Client;
 use crate::core::Kind;
 use crate::error::CallError;
@@ -21,6 +23,7 @@ impl Client {
         &self,
         limit: &str,
         tenant: Option<&str>,
+        labels: &Labels,
         most: u32,
     ) -> Result<v1::ListTopResponse, CallError> {
         let tenant = tenant.map(ToOwned::to_owned);
@@ -29,16 +32,16 @@ impl Client {
             tenant,
             most,
             stale: self.options.stale,
-            labels: self.subject_labels(),
+            labels: encode_labels(labels),
         };
         self.unary(Kind::Read, request, methods::USAGE_LIST_TOP).await
     }
 
     /// The limits of the global level, which all tenants share, with what is used and left.
-    pub async fn quota_global(&self) -> Result<v1::GetQuotaResponse, CallError> {
+    pub async fn quota_global(&self, labels: &Labels) -> Result<v1::GetQuotaResponse, CallError> {
         let request = v1::GetQuotaRequest {
             global: true,
-            labels: self.subject_labels(),
+            labels: encode_labels(labels),
             stale: self.options.stale,
             ..Default::default()
         };

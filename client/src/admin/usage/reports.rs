@@ -37,8 +37,6 @@ impl Client {
     /// - *Rejected* with CONFLICT if the id or the key has other content, and with ID_TOO_OLD past the plan's id window.
     /// - *Unavailable* with OVERLOADED if the tenant has its share of a ceiling. Nothing is booked: report again later.
     pub async fn report(&self, report: &Report) -> Result<Decided, CallError> {
-        let mut report = report.clone();
-        self.add_labels(&mut report.request);
         let request = v1::ReportRequest {
             by_gateway: self.sender == Some(Sender::Gateway),
             operator: if let Some(Sender::Operator(name)) = &self.sender {
@@ -46,8 +44,7 @@ impl Client {
             } else {
                 None
             },
-            details: v1::UsageDetails::of(&self.details),
-            ..(&report).into()
+            ..report.into()
         };
         let answer = self.unary(Kind::Repeatable, request, methods::LEDGER_REPORT).await?;
         // The call succeeded, but this client cannot read the answer.

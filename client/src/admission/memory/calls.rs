@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 use holdfast_proto::convert::answers::encode_answer;
-use holdfast_proto::convert::commands::decode_report;
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::fast::{self, Decision, DecodedCommand, Detail, Reply};
 use holdfast_proto::ledger::command::{Sender, Start};
@@ -85,7 +84,8 @@ impl ClockedBook {
 
         // Reports of usage.
         call.handle_method(methods::LEDGER_REPORT, |request| {
-            let report = decode_report(&request)?.sent_by(request.by_gateway.then_some(&Sender::Gateway));
+            let report = Command::Report(Box::new((&request).try_into()?))
+                .sent_by(request.by_gateway.then_some(&Sender::Gateway));
             encode_answer(&self.apply(&report), self.book.revision(), None)
         });
         call.handle_method(methods::USAGE_REPORT_TRAFFIC, |request| {
@@ -132,16 +132,15 @@ impl ClockedBook {
     }
 
     fn decide(&mut self, DecodedCommand { head, command }: DecodedCommand) -> Result<Reply, Failure> {
-        let command = command?.with_details(head.details).with_options(head.options);
+        let command = command?.sent_by(head.by.as_ref());
         let detail = Detail::of(head.want, &command);
-        let command = command.sent_by(head.by.as_ref());
         let new_id = command.reservation().filter(|id| !self.book.knows(*id));
         let mut answer = self.apply(&command);
         // A reserve may also ask for the start. Start only if this command has created the reservation.
         if let Some((id, operation)) = new_id.filter(|id| self.book.knows(*id)).zip(head.start) {
-            answer = self.apply(&Command::Start(Start { id, operation }));
+            answer = self.apply(&Command::Start(Start::new(id, operation)));
         }
-        let rows = match (command.plain(), &answer) {
+        let rows = match (&command, &answer) {
             _ if !head.want.quota => Vec::new(),
             (Command::Reserve(reserve), _) => self.book.quota_of_request(&reserve.request, self.now_ms()),
             (_, Answer::Reservation(receipt)) => self.book.quota_of_hold(&receipt.hold, self.now_ms()),

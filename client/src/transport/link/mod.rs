@@ -17,8 +17,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_proto::fast::{FastAnswer, Head, Want, put_command};
-use holdfast_proto::ledger::Details;
-use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::limits::{COMMANDS_PER_ENTRY_MAX, LABEL_BYTES_PER_COST};
@@ -28,7 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::{Status, Streaming};
 
-use crate::command::Command;
+use crate::Command;
 use crate::limits::{IN_FLIGHT_COMMANDS_MAX, MESSAGE_GATHER, STREAM_MESSAGES_MAX};
 use crate::transport::dial::Dialer;
 use in_flight::InFlightCommands;
@@ -46,8 +44,6 @@ pub(crate) struct Submission {
     /// For a reserve: also start the reservation, with this operation.
     pub(crate) start: Option<OperationId>,
     pub(crate) by: Option<Sender>,
-    pub(crate) details: Details,
-    pub(crate) options: Option<Arc<ReserveOptions>>,
     pub(crate) time: AttemptTiming,
     pub(crate) reply: oneshot::Sender<AttemptOutcome>,
 }
@@ -261,9 +257,7 @@ impl Link {
         let count = self.window.next_batch_size(fitting);
         let now = Instant::now();
         let mut message = Vec::with_capacity(count * 96);
-        for Submission { command, want, start, by, details, options, time, reply } in
-            self.waiting.drain(..count)
-        {
+        for Submission { command, want, start, by, time, reply } in self.waiting.drain(..count) {
             if time.deadline <= now {
                 let _ = reply.send(AttemptOutcome::NotSent(deadline_failure()));
                 continue;
@@ -272,7 +266,6 @@ impl Link {
             if reply.is_closed() {
                 continue;
             }
-            let Some(command) = command.by_ref() else { continue };
             let left = time.deadline - now;
             let head = Head {
                 correlation: self.in_flight.insert(AttemptTiming { since: now, ..time }, reply),
@@ -281,10 +274,8 @@ impl Link {
                 want,
                 start,
                 by,
-                details,
-                options,
             };
-            put_command(&mut message, &head, command);
+            put_command(&mut message, &head, &command);
         }
         if message.is_empty() {
             return None;
@@ -300,12 +291,9 @@ impl Link {
         let fitting = self.waiting.iter().take_while(|submission| {
             in_entry += 1 + usize::from(submission.start.is_some());
             // Long labels and details take the room of further commands, so that the message stays small.
-            let label_bytes = if let Command::Reserve(reserve) = &*submission.command {
-                reserve.request.labels.bytes()
-            } else {
-                0
-            };
-            in_entry += (label_bytes + submission.details.as_bytes().len()) / LABEL_BYTES_PER_COST;
+            let command = &submission.command;
+            in_entry += (command.request_labels().bytes() + command.details().as_bytes().len())
+                / LABEL_BYTES_PER_COST;
             in_entry <= COMMANDS_PER_ENTRY_MAX
         });
         fitting.count()

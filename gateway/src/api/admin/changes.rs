@@ -183,8 +183,9 @@ pub(super) async fn adjust(call: &Call, body: NewAdjustment) -> Answer<json::Adj
         what,
         actor: call.actor()?,
         reason: checked_reason(&body.reason)?,
+        labels: subject.labels(),
     };
-    let answer = call.client.with_labels(subject.labels()).adjust(&adjust).await;
+    let answer = call.client.adjust(&adjust).await;
     let answer =
         answer.map_err(|error| Problem::from_repeatable_change(error, adjust.id, body.id.is_none()))?;
     Ok(json::Adjustment::of(answer.revision, &answer.adjustment.unwrap_or_default()))
@@ -213,7 +214,7 @@ enum FreezeKind {
 }
 
 /// The freeze in a body, and a client with its labels.
-fn read_freeze(call: &Call, body: NewFreeze) -> Result<(Freeze, holdfast_client::Client), Problem> {
+fn read_freeze(call: &Call, body: NewFreeze) -> Result<Freeze, Problem> {
     let NewFreeze { tenant: Name(tenant), route: Name(route), labels, reason, .. } = body;
     let [user, model, region] = [body.user, body.model, body.region].map(|name| Some(name?.0));
     let actor = call.actor()?.to_string();
@@ -221,7 +222,7 @@ fn read_freeze(call: &Call, body: NewFreeze) -> Result<(Freeze, holdfast_client:
         body.kind.map_or(v1::FreezeKind::Unspecified, |FreezeKind::Person| v1::FreezeKind::Person).into();
     let wire =
         v1::FreezeRequest { tenant, user, route, model, region, kind, actor, reason, labels: Vec::new() };
-    Ok((Freeze::try_from(&wire)?, call.client.with_labels(fields::labels(&labels)?)))
+    Ok(Freeze { labels: fields::labels(&labels)?, ..Freeze::try_from(&wire)? })
 }
 
 /// The same freeze for each name of its model.
@@ -232,15 +233,14 @@ async fn for_each_name(call: &Call, freeze: Freeze) -> Result<Vec<Freeze>, Probl
 }
 
 pub(super) async fn freeze(call: &Call, body: NewFreeze) -> Answer<Changed> {
-    let labels = fields::labels(&body.labels)?;
-    let (freeze, client) = read_freeze(call, body)?;
+    let freeze = read_freeze(call, body)?;
     let warning = match call.plan().await? {
-        Some((_, plan)) => effects::warn_of_freeze(&call.client, &plan, &freeze.scope, &labels).await,
+        Some((_, plan)) => effects::warn_of_freeze(&call.client, &plan, &freeze.scope, &freeze.labels).await,
         None => None,
     };
     let mut result = Changed::of(false, 0);
     for freeze in for_each_name(call, freeze).await? {
-        let answer = client.freeze(&freeze).await?;
+        let answer = call.client.freeze(&freeze).await?;
         result = Changed::of(result.changed || answer.changed, answer.revision);
     }
     result.warning = warning;
@@ -248,12 +248,12 @@ pub(super) async fn freeze(call: &Call, body: NewFreeze) -> Answer<Changed> {
 }
 
 pub(super) async fn unfreeze(call: &Call, body: NewFreeze) -> Answer<Changed> {
-    let (freeze, client) = read_freeze(call, body)?;
+    let freeze = read_freeze(call, body)?;
     let mut result = Changed::of(false, 0);
-    for Freeze { scope, actor, reason } in for_each_name(call, freeze.clone()).await? {
-        let answer = client.unfreeze(&Unfreeze { scope, actor, reason }).await?;
+    for Freeze { scope, actor, reason, labels } in for_each_name(call, freeze.clone()).await? {
+        let answer = call.client.unfreeze(&Unfreeze { scope, actor, reason, labels }).await?;
         result = Changed::of(result.changed || answer.changed, answer.revision);
     }
-    result.warning = effects::warn_after_unfreeze(&client, &freeze.scope).await;
+    result.warning = effects::warn_after_unfreeze(&call.client, &freeze.scope, &freeze.labels).await;
     Ok(result)
 }

@@ -134,9 +134,7 @@ pub(super) async fn get(call: &Call) -> Answer<Me> {
     let tenant = visitor.tenant().map(|tenant| tenant.as_str());
     let user = visitor.user().map(|user| user.as_str());
     let quota = match tenant {
-        Some(tenant) => {
-            call.client.with_labels(visitor.labels().clone()).quota_page(tenant, user, "").await?
-        }
+        Some(tenant) => call.client.quota_page(tenant, user, visitor.labels(), "").await?,
         None => v1::GetQuotaResponse { at_ms: call.client.ledger_ms(), ..Default::default() },
     };
     let standing = match visitor.tenant().zip(in_force.as_ref()) {

@@ -93,7 +93,7 @@ impl Begin {
         if receipt.state != State::Started {
             return Ok(decided);
         }
-        match client.submit(Command::Renew(Renew { id: receipt.id, extend_ms })).await {
+        match client.submit(Command::Renew(Renew::new(receipt.id, extend_ms))).await {
             // The plan has changed meanwhile. The receipt says how long the operation may run.
             Err(CallError::Rejected(_) | CallError::Invalid(_)) => Ok(decided),
             // The start has succeeded, so the error must not promise that nothing was done.
@@ -140,7 +140,7 @@ async fn start(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer> 
     }
     let client = call.client();
     let started = async {
-        let decided = client.submit(Command::Start(Start { id, operation })).await?;
+        let decided = client.submit(Command::Start(Start::new(id, operation))).await?;
         begin.extend(&client, decided).await
     };
     let decided = call.ask(started).await.map_err(from_call_error)?;
@@ -185,13 +185,13 @@ async fn settle_in_ledger(
 ) -> Result<Response, ErrorAnswer> {
     let owner = call.require_ownership(id).await?;
     let unheld = Unheld::split_off(id, &owner.reserved, &mut actual, &mut details);
-    let client = call.client().with_details(details);
+    let client = call.client();
     let settled = match owner.operation {
         Some(operation) => {
-            let settle = Settle { id, operation, actual, estimated };
+            let settle = Settle { estimated, details, ..Settle::new(id, operation, actual) };
             call.ask(client.submit(Command::Settle(settle))).await
         }
-        None => call.ask(client.settle_by_id(id, actual, estimated)).await,
+        None => call.ask(client.settle_by_id(id, actual, estimated, &details)).await,
     };
     let decided = settled.map_err(from_call_error)?;
     call.note_end(id);
@@ -288,7 +288,7 @@ async fn renew(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer> 
                 .ok_or_else(|| invalid("hold_ttl_ms is missing: the active plan no longer has this route"))?
         }
     };
-    let renewed = call.ask(client.submit(Command::Renew(Renew { id, extend_ms }))).await;
+    let renewed = call.ask(client.submit(Command::Renew(Renew::new(id, extend_ms)))).await;
     Ok(call.answer(&renewed.map_err(from_call_error)?))
 }
 
@@ -303,8 +303,8 @@ async fn correct(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer
     }
     let owner = call.require_ownership(id).await?;
     let unheld = Unheld::split_off_correction(id, &owner.reserved, &mut used.0, &mut details);
-    let client = call.client().with_details(details);
-    let decided = call.ask(client.correct_by_id(id, used.0)).await.map_err(from_call_error)?;
+    let client = call.client();
+    let decided = call.ask(client.correct_by_id(id, used.0, &details)).await.map_err(from_call_error)?;
     call.report_unheld(&decided, owner.original, unheld).await?;
     tracing::debug!(%id, reason, "a caller has corrected its settlement");
     Ok(call.answer(&decided))

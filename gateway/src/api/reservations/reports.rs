@@ -32,7 +32,8 @@ pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
         call.api.admission.check_stated_money(&request, &policy);
     }
     let key = call.key(body.key.map(|key| key.0))?;
-    let usage = UsageReport { report: Report { id, request, key }, origin: Origin::Caller, details };
+    let usage =
+        UsageReport { report: Report { key, details, ..Report::new(id, request) }, origin: Origin::Caller };
     let api = Arc::clone(&call.api);
     let booked = api.tasks.spawn(async move { book(&call, usage).await });
     booked.await.unwrap_or_else(|error| Err(problem::unknown_outcome(&error.to_string())))

@@ -135,7 +135,11 @@ pub(super) async fn top(api: &JsonApi, query: &UsageQuery, level: Level) -> Figu
 
     // Read the largest balances of this limit, and build the document.
     let tenant = query.tenant.as_ref().map(|tenant| tenant.as_str());
-    let top = api.client.top(limit.as_str(), tenant, query.most).await.map_err(convert_read_error)?;
+    let top = api
+        .client
+        .top(limit.as_str(), tenant, &Default::default(), query.most)
+        .await
+        .map_err(convert_read_error)?;
     let [used, held] = [&top.used, &top.held].map(|sum| sum.parse::<u128>().unwrap_or(0));
     let row = |row| SubjectLine::of(row, top.at_ms, used.saturating_add(held));
     let usage = SubjectUsage {
@@ -158,7 +162,7 @@ pub(super) async fn top(api: &JsonApi, query: &UsageQuery, level: Level) -> Figu
 
 /// The limits of the global level, then those of groups.
 pub(super) async fn global(api: &JsonApi, query: &UsageQuery) -> Figures {
-    let mut quota = api.client.quota_global().await.map_err(convert_read_error)?;
+    let mut quota = api.client.quota_global(&Default::default()).await.map_err(convert_read_error)?;
     let policy = api.admission.policy();
     let plan = policy.as_ref().map(|policy| policy.plan());
     // Limits without labels come first, then the groups with the fullest limits, so that these remain when the table is

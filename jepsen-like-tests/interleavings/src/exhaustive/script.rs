@@ -161,7 +161,7 @@ pub(super) fn reserve_id(id: ReservationId, Requester(tenant, user): Requester, 
 
 fn reserve_request(id: ReservationId, request: Request) -> Step {
     let request_digest = request.digest();
-    step(Command::Reserve(Reserve { id, attempt: 1, key: None, request, request_digest }))
+    step(Command::Reserve(Reserve::new(id, request_digest, request)))
 }
 
 fn request(tenant: usize, user: Option<usize>, amount: u64) -> Request {
@@ -192,7 +192,7 @@ pub(super) fn reserve_keyed(number: u8, key: &str, Requester(tenant, user): Requ
     let request_digest = request.digest();
     let id = id(number);
     let key = Some(named(key));
-    step(Command::Reserve(Reserve { id, attempt: 1, key, request, request_digest }))
+    step(Command::Reserve(Reserve { key, ..Reserve::new(id, request_digest, request) }))
 }
 
 /// Starts the reservation with the operation `op`.
@@ -202,7 +202,7 @@ pub(super) fn start(number: u8, op: &str) -> Step {
 
 /// The same with any id.
 pub(super) fn start_id(id: ReservationId, op: &str) -> Step {
-    step(Command::Start(Start { id, operation: named(op) }))
+    step(Command::Start(Start::new(id, named(op))))
 }
 
 /// Settles with the usage of `op`.
@@ -212,7 +212,7 @@ pub(super) fn settle(number: u8, op: &str, used: u64) -> Step {
 
 /// The same with any id.
 pub(super) fn settle_id(id: ReservationId, op: &str, used: u64) -> Step {
-    step(Command::Settle(Settle { id, operation: named(op), actual: tokens(used), estimated: false }))
+    step(Command::Settle(Settle::new(id, named(op), tokens(used))))
 }
 
 /// Reserves, starts and settles with one id and the operation `op`. Usage over the held amount may cause debt.
@@ -224,13 +224,13 @@ pub(super) fn lifecycle(number: u8, who: Requester, held: u64, used: u64) -> [St
 pub(super) fn settle_estimated(number: u8, op: &str) -> Step {
     let actual = Amounts::NONE;
     let operation = named(op);
-    step(Command::Settle(Settle { id: id(number), operation, actual, estimated: true }))
+    step(Command::Settle(Settle { estimated: true, ..Settle::new(id(number), operation, actual) }))
 }
 
 /// Corrects an estimate.
 pub(super) fn correct(number: u8, op: &str, used: u64) -> Step {
     let actual = Amounts::NONE.with(Unit::Tokens, used);
-    step(Command::Correct(Correct { id: id(number), operation: named(op), actual }))
+    step(Command::Correct(Correct::new(id(number), named(op), actual)))
 }
 
 /// An operator resolves unknown usage.
@@ -243,11 +243,7 @@ pub(super) fn resolve(number: u8, used: u64) -> Step {
 
 /// Reports tokens that were used without a reservation.
 pub(super) fn report(number: u8, Requester(tenant, user): Requester, used: u64) -> Step {
-    step(Command::Report(Box::new(Report {
-        id: id(number),
-        request: request(tenant, user, used),
-        key: None,
-    })))
+    step(Command::Report(Box::new(Report::new(id(number), request(tenant, user, used)))))
 }
 
 /// An operator confirms a dispute of one booking.
@@ -278,6 +274,7 @@ pub(super) fn freeze(who: Requester) -> Step {
         scope: chat_scope(who),
         actor: named("operator"),
         reason: "for a test".to_owned(),
+        labels: Default::default(),
     }))
 }
 
@@ -299,6 +296,7 @@ pub(super) fn adjust(number: u8, what: Adjustment) -> Step {
         what,
         actor: named("operator"),
         reason: "for a test".to_owned(),
+        labels: Default::default(),
     })))
 }
 
@@ -314,17 +312,17 @@ pub(super) fn release(number: u8) -> Step {
 
 /// The same with any id.
 pub(super) fn release_id(id: ReservationId) -> Step {
-    step(Command::Release(Release { id }))
+    step(Command::Release(Release::new(id)))
 }
 
 /// Renews for `extend_ms` from then on.
 pub(super) fn renew(number: u8, extend_ms: u64) -> Step {
-    step(Command::Renew(Renew { id: id(number), extend_ms }))
+    step(Command::Renew(Renew::new(id(number), extend_ms)))
 }
 
 /// Reports that the usage of `op` is unknown.
 pub(super) fn unknown(number: u8, op: &str) -> Step {
-    step(Command::ReportUnknown(ReportUnknown { id: id(number), operation: named(op) }))
+    step(Command::ReportUnknown(ReportUnknown::new(id(number), named(op))))
 }
 
 /// Publishes a plan of the script.
@@ -348,6 +346,7 @@ pub(super) fn unfreeze(who: Requester) -> Step {
         scope: chat_scope(who),
         actor: named("operator"),
         reason: "for a test".to_owned(),
+        labels: Default::default(),
     }))
 }
 

@@ -287,9 +287,12 @@ impl Tally {
         self.end_values();
         for ((command, answer), revision) in commands.iter().zip(answers).zip(revision_before + 1..) {
             let generation = self.generation;
-            self.sent = command.labels().clone();
-            self.options = command.options().clone();
-            self.observe(command, answer, revision);
+            self.sent = SentLabels { named: command.labels().clone(), ..command.request_labels().clone() };
+            self.options = ReserveOptions { rate_tokens: command.rate_tokens(), ..command.options().clone() };
+            match command.sender() {
+                Some(by) => self.on_sent(&by, command, answer, revision),
+                None => self.observe(command, answer, revision),
+            }
             // Timer work and previews must not find the number.
             self.options.rate_tokens = None;
             self.predict_events(if self.generation == generation {
@@ -341,8 +344,6 @@ impl Tally {
             Command::IssueShard(issue) => self.on_issue_shard(issue, answer),
             Command::CloseShard(close) => self.on_close_shard(close, answer),
             Command::SetShardKey(set) => self.on_set_shard_key(set, answer),
-            Command::Sent { by: Some(by), command, .. } => self.on_sent(by, command, answer, revision),
-            Command::Sent { by: None, command, .. } => self.observe(command, answer, revision),
             Command::SetAmount(set) => self.on_set_amount(set, answer),
             Command::SetTenantLabels(set) => self.on_set_tenant_labels(set, answer),
             Command::Report(report) => self.on_report(report, false, answer, revision),

@@ -80,23 +80,21 @@ impl Envelope {
     }
 
     /// A command as the ledger gets it.
-    pub fn around(&self, command: holdfast_ledger::Command) -> holdfast_ledger::Command {
-        use holdfast_ledger::Command::{Report, Reserve, Settle};
-        let labels =
-            if matches!(command, Reserve(_) | Report(_)) { self.labels.clone() } else { SentLabels::NONE };
-        let options = match command {
-            Reserve(_) => self.options.clone().into_shared(),
+    pub fn around(&self, mut command: Command) -> Command {
+        match &mut command {
+            Command::Reserve(reserve) => {
+                reserve.request.labels = self.labels.clone();
+                reserve.request.other_names = self.other_names.clone();
+                reserve.options = self.options.clone().into_shared();
+            }
+            Command::Report(report) => report.request.labels = self.labels.clone(),
             // The usage may be more or less than the hold.
-            Settle(_) => ReserveOptions::for_settlement(self.options.rate_tokens.map(|held| held * 3 % 500)),
-            _ => None,
-        };
-        let other_names =
-            if matches!(command, Reserve(_)) { self.other_names.clone() } else { OtherNames::NONE };
-        command
-            .with_other_names(other_names)
-            .sent_by(self.by.as_ref())
-            .with_labels(labels)
-            .with_options(options)
+            Command::Settle(settle) => {
+                settle.rate_tokens = self.options.rate_tokens.map(|held| held * 3 % 500)
+            }
+            _ => {}
+        }
+        command.sent_by(self.by.as_ref())
     }
 }
 

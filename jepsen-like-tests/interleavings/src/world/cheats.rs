@@ -78,12 +78,12 @@ impl World<'_> {
         let operation = operation_of(id);
         let free = Amounts::NONE.with(Unit::Tokens, 0);
         let mut commands = vec![
-            Command::Release(Release { id }),
-            Command::Start(Start { id, operation: operation.clone() }),
-            Command::Settle(Settle { id, operation: operation.clone(), actual: free, estimated: false }),
-            Command::Correct(Correct { id, operation: operation.clone(), actual: free }),
-            Command::Renew(Renew { id, extend_ms: 12_000 }),
-            Command::ReportUnknown(ReportUnknown { id, operation }),
+            Command::Release(Release::new(id)),
+            Command::Start(Start::new(id, operation.clone())),
+            Command::Settle(Settle::new(id, operation.clone(), free)),
+            Command::Correct(Correct::new(id, operation.clone(), free)),
+            Command::Renew(Renew::new(id, 12_000)),
+            Command::ReportUnknown(ReportUnknown::new(id, operation)),
         ];
         let first = self.choices.index(commands.len());
         commands.rotate_left(first);
@@ -110,7 +110,7 @@ impl World<'_> {
             let operation = operation_of(id);
             let estimated = self.choices.chance(40);
             commands.push(small_reserve(id, &request));
-            commands.push(Command::Start(Start { id, operation: operation.clone() }));
+            commands.push(Command::Start(Start::new(id, operation.clone())));
             if is_measured {
                 let amounts = Amounts::NONE.with(Unit::Tokens, 0).with(Unit::Slots, 0);
                 commands.push(Command::LowerHold(LowerHold {
@@ -118,21 +118,17 @@ impl World<'_> {
                     operation: operation.clone(),
                     amounts,
                     on_budgets: Amounts::NONE,
+                    caller: None,
                 }));
             }
-            commands.push(Command::Settle(Settle {
-                id,
-                operation: operation.clone(),
-                actual: used,
-                estimated,
-            }));
+            commands.push(Command::Settle(Settle { estimated, ..Settle::new(id, operation.clone(), used) }));
             if estimated && self.choices.chance(60) {
                 let actual = if self.choices.chance(50) {
                     self.draw_absurd()
                 } else {
                     Amounts::NONE.with(Unit::Tokens, 0)
                 };
-                commands.push(Command::Correct(Correct { id, operation, actual }));
+                commands.push(Command::Correct(Correct::new(id, operation, actual)));
             }
         }
         let by = if is_measured { Sender::Gateway } else { Sender::Caller(request.tenant) };
@@ -169,7 +165,7 @@ impl World<'_> {
             let id = self.cheats_id();
             let command = match if way < 3 { way } else { self.choices.below(3) } {
                 0 => small_reserve(id, &request),
-                1 => Command::Release(Release { id }),
+                1 => Command::Release(Release::new(id)),
                 _ => report(id, Request { amounts: Amounts::NONE, ..request.clone() }, None),
             };
             self.send_all(
@@ -245,7 +241,7 @@ impl World<'_> {
 }
 
 fn report(id: ReservationId, request: Request, key: Option<&str>) -> Command {
-    Command::Report(Box::new(Report { id, request, key: key.map(named) }))
+    Command::Report(Box::new(Report { key: key.map(named), ..Report::new(id, request) }))
 }
 
 /// A reserve of one token for the subject of a request, and of 0 micros if the request has a price.
@@ -254,5 +250,5 @@ fn small_reserve(id: ReservationId, request: &Request) -> Command {
     amounts.set(Unit::Micros, request.amounts.get(Unit::Micros).map(|_| 0));
     let request = Request { amounts, minimum: Amounts::NONE, ..request.clone() };
     let request_digest = request.digest();
-    Command::Reserve(Reserve { id, attempt: 1, key: None, request, request_digest })
+    Command::Reserve(Reserve::new(id, request_digest, request))
 }

@@ -111,7 +111,7 @@ impl Member {
     /// Whether this member has a reserve with this id that is not committed yet.
     pub fn has_under_way(&self, id: ReservationId) -> bool {
         let is_this_reserve =
-            |command: &Command| matches!(command.plain(), Command::Reserve(reserve) if reserve.id == id);
+            |command: &Command| matches!(command, Command::Reserve(reserve) if reserve.id == id);
         self.queue.iter().any(|proposal| is_this_reserve(&proposal.command))
             || self.uncommitted.iter().any(|entry| entry.commands.iter().any(is_this_reserve))
     }

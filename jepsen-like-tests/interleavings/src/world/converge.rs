@@ -212,7 +212,7 @@ impl World<'_> {
             };
             let actual = self.with_cost(id, actual);
             self.report.counts.receipts += 1;
-            let settle = Settle { id, operation: named(&operation), actual, estimated: false };
+            let settle = Settle::new(id, named(&operation), actual);
             self.call(0, holdfast_client::Command::Settle(settle), 0);
             return false;
         }

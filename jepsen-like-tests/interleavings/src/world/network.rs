@@ -97,7 +97,7 @@ impl World<'_> {
             self.report.counts.repeated += 1;
             // A second copy of a reserve counts as another caller with the same id.
             if let Body::Request { command, .. } = &message.body
-                && let Command::Reserve(reserve) = command.plain()
+                && let Command::Reserve(reserve) = command
             {
                 self.shared.push(reserve.id);
             }
@@ -163,19 +163,19 @@ impl World<'_> {
     /// reserve, so it learns of the start only from a later command.
     fn start_with(&self, origin: Origin, member_index: usize, command: &Command) -> Option<Command> {
         let (Driver::Proxied(proxied), Command::Reserve(reserve)) =
-            (&self.actors[origin.actor].driver, command.plain())
+            (&self.actors[origin.actor].driver, command)
         else {
             return None;
         };
         let member = &self.cluster.members[member_index];
         let id = reserve.id;
         let is_new = !member.has_under_way(id) && !member.book.knows(id) && !self.shared.contains(&id);
-        (proxied.at_once && is_new).then(|| Command::Start(Start { id, operation: operation_of(id) }))
+        (proxied.at_once && is_new).then(|| Command::Start(Start::new(id, operation_of(id))))
     }
 
     /// The refusal of a first attempt from the leader's applied state, without a log entry.
     fn refuse_fast(&self, member_index: usize, command: &Command) -> Option<Failure> {
-        let Command::Reserve(reserve) = command.plain() else { return None };
+        let Command::Reserve(reserve) = command else { return None };
         let member = &self.cluster.members[member_index];
         if reserve.attempt != 1 || member.has_under_way(reserve.id) {
             return None;
@@ -309,22 +309,24 @@ fn describe_request(request: &Request) -> String {
 
 /// A short description of a command.
 pub fn words(command: &Command) -> String {
+    let mut text = match command.sender() {
+        Some(Sender::Gateway) => "its own ".to_owned(),
+        Some(Sender::Caller(tenant)) => format!("{tenant}'s "),
+        Some(Sender::Operator(_)) | None => String::new(),
+    };
+    text += &describe_content(command);
+    let of_credential = &command.request_labels().of_credential;
+    if !(command.labels().is_empty() && of_credential.is_empty()) {
+        text += &format!(" [{}; of the credential: {of_credential}]", command.labels());
+    }
+    text.extend(command.options().key_only.then_some(", by its key alone"));
+    text.extend(command.rate_tokens().map(|tokens| format!(", {tokens} on rates")));
+    text.extend(command.other_names().iter().map(|name| format!(", also named {name}")));
+    text
+}
+
+fn describe_content(command: &Command) -> String {
     match command {
-        _ if !command.other_names().is_empty() => {
-            let names: String =
-                command.other_names().iter().map(|name| format!(", also named {name}")).collect();
-            words(&command.clone().with_other_names(Default::default())) + &names
-        }
-        Command::Sent { options: Some(options), .. } => {
-            let key_only = if options.key_only { ", by its key alone" } else { "" };
-            let rates = options.rate_tokens.map_or(String::new(), |tokens| format!(", {tokens} on rates"));
-            format!("{}{key_only}{rates}", words(&command.clone().with_options(None)))
-        }
-        _ if !command.labels().is_empty() => {
-            let labels = command.labels();
-            let plain = words(&command.clone().with_labels(Default::default()));
-            format!("{plain} [{}; of the credential: {}]", labels.named, labels.of_credential)
-        }
         Command::Reserve(reserve) => {
             let key = reserve.key.as_ref().map_or(String::new(), |key| format!(" as {key}"));
             format!(
@@ -333,11 +335,6 @@ pub fn words(command: &Command) -> String {
                 describe_request(&reserve.request),
                 reserve.attempt
             )
-        }
-        Command::Sent { by: Some(Sender::Gateway), command, .. } => format!("its own {}", words(command)),
-        Command::Sent { by: None | Some(Sender::Operator(_)), command, .. } => words(command),
-        Command::Sent { by: Some(Sender::Caller(tenant)), command, .. } => {
-            format!("{tenant}'s {}", words(command))
         }
         Command::Report(report) => {
             let key = report.key.as_ref().map_or(String::new(), |key| format!(" as {key}"));

@@ -74,6 +74,7 @@ impl World<'_> {
                 scope: frozen.freeze_scope()?,
                 actor: named("operator"),
                 reason: "for a test".to_owned(),
+                labels: Default::default(),
             })
             .with_labels(frozen.labels().into()),
         )
@@ -230,7 +231,15 @@ impl World<'_> {
         let lineage = Arc::new(lineage);
         let actor = named("operator");
         (
-            Adjust { id, lineage, epoch_start_ms: None, what, actor, reason: "for a test".to_owned() },
+            Adjust {
+                id,
+                lineage,
+                epoch_start_ms: None,
+                what,
+                actor,
+                reason: "for a test".to_owned(),
+                labels: Default::default(),
+            },
             subject.labels(),
         )
     }
@@ -254,7 +263,7 @@ impl World<'_> {
             _ => self.with_cost(id, Amounts::NONE.with(Unit::Tokens, tokens)),
         };
         let gateway = self.choices.index(self.routes.len());
-        let correct = Correct { id, operation: operation_of(id), actual };
+        let correct = Correct::new(id, operation_of(id), actual);
         self.call(gateway, holdfast_client::Command::Correct(correct), 0);
     }
 
@@ -288,5 +297,10 @@ impl World<'_> {
 }
 
 fn freeze(scope: FreezeScope) -> Command {
-    Command::Freeze(Freeze { scope, actor: named("operator"), reason: "for a test".to_owned() })
+    Command::Freeze(Freeze {
+        scope,
+        actor: named("operator"),
+        reason: "for a test".to_owned(),
+        labels: Default::default(),
+    })
 }

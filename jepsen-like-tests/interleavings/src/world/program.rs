@@ -100,7 +100,7 @@ impl World<'_> {
     fn settle_by_estimate(&mut self, index: usize, id: ReservationId, actual: Amounts) {
         self.report.counts.estimates += 1;
         let known = if self.choices.chance(30) { actual } else { Amounts::NONE };
-        let settle = Settle { id, operation: operation_of(id), actual: known, estimated: true };
+        let settle = Settle { estimated: true, ..Settle::new(id, operation_of(id), known) };
         self.call(self.actors[index].gateway, Command::Settle(settle), 0);
     }
 
@@ -108,12 +108,11 @@ impl World<'_> {
     fn settle_as_second_caller(&mut self, id: ReservationId, held: u64) {
         self.shared.push(id);
         let other = Amounts::NONE.with(Unit::Tokens, self.draw_usage(held));
-        let settle = Settle {
+        let settle = Settle::new(
             id,
-            operation: operation_of(id),
-            actual: self.with_cost(id, if held == 0 { Amounts::NONE } else { other }),
-            estimated: false,
-        };
+            operation_of(id),
+            self.with_cost(id, if held == 0 { Amounts::NONE } else { other }),
+        );
         let gateway = self.choices.index(self.routes.len());
         self.call(gateway, Command::Settle(settle), 0);
     }
@@ -171,7 +170,7 @@ impl World<'_> {
                 envelope.labels = self.draw_labels_again(envelope.labels);
                 self.shared.push(reserve.id);
                 if changes_content && self.choices.chance(50) {
-                    command = Command::Release(Release { id: reserve.id });
+                    command = Command::Release(Release::new(reserve.id));
                 } else if changes_content {
                     reserve.request.amounts.set(Unit::Tokens, Some(77));
                     reserve.request_digest = reserve.request.digest();
@@ -189,11 +188,11 @@ impl World<'_> {
                     settle.actual = Amounts::NONE.with(Unit::Tokens, 33);
                 }
             }
-            Command::Release(Release { id }) => {
+            Command::Release(Release { id, .. }) => {
                 let id = *id;
                 self.shared.push(id);
                 if changes_content {
-                    command = Command::Start(Start { id, operation: operation_of(id) });
+                    command = Command::Start(Start::new(id, operation_of(id)));
                 }
             }
             _ => {}

@@ -228,7 +228,7 @@ impl World<'_> {
         let Stage::Over(conclusion) = &proxied.stage else { return };
         let conclusion = conclusion.clone();
         let request = proxied.request.clone();
-        let release = |id| Command::Release(Release { id });
+        let release = |id| Command::Release(Release::new(id));
         match conclusion {
             Conclusion::OutOfReach { release: id } => {
                 if let Some(id) = id {

@@ -61,7 +61,7 @@ impl World<'_> {
             let id = self.draw_id();
             let request_digest = request.digest();
             let labels = self.draw_labels();
-            self.ask(gateway, Reserve { id, attempt: 0, key: None, request, request_digest }, labels);
+            self.ask(gateway, Reserve { attempt: 0, ..Reserve::new(id, request_digest, request) }, labels);
         }
     }
 
@@ -94,7 +94,7 @@ impl World<'_> {
             }
         }
         let request_digest = request.digest();
-        let reserve = Reserve { id, attempt: 0, key, request, request_digest };
+        let reserve = Reserve { attempt: 0, key, ..Reserve::new(id, request_digest, request) };
         if keyed {
             self.report.counts.keyed += 1;
             self.keyed.push((reserve.clone(), labels.clone()));

@@ -68,12 +68,12 @@ impl HostileTenant<'_> {
         // Over gRPC, at a node.
         let actual = Amounts::NONE.with(Unit::Requests, 0).with(Unit::Tokens, 0);
         for command in [
-            Command::Settle(Settle { id, operation: operation.clone(), actual, estimated: false }),
-            Command::Correct(Correct { id, operation: operation.clone(), actual }),
-            Command::Release(Release { id }),
-            Command::Renew(Renew { id, extend_ms: 3_600_000 }),
-            Command::Start(Start { id, operation: operation.clone() }),
-            Command::ReportUnknown(ReportUnknown { id, operation }),
+            Command::Settle(Settle::new(id, operation.clone(), actual)),
+            Command::Correct(Correct::new(id, operation.clone(), actual)),
+            Command::Release(Release::new(id)),
+            Command::Renew(Renew::new(id, 3_600_000)),
+            Command::Start(Start::new(id, operation.clone())),
+            Command::ReportUnknown(ReportUnknown::new(id, operation)),
         ] {
             // It also claims to be a gateway.
             for client in [self.client.clone(), self.client.as_gateway()] {
@@ -155,5 +155,5 @@ pub(super) async fn report(
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
     };
-    Some(client.report(&Report { id, request, key: None }).await)
+    Some(client.report(&Report::new(id, request)).await)
 }

@@ -71,18 +71,10 @@ pub(crate) fn hash_adjustment(row: &AdjustmentRow) -> u128 {
 }
 
 pub(crate) fn write_receipt(receipt: &AdjustmentReceipt, out: &mut RowBytes) {
-    let AdjustmentReceipt {
-        command,
-        labels: _,
-        unit,
-        at_ms,
-        revision,
-        generation,
-        epoch_start_ms,
-        before,
-        after,
-    } = receipt;
-    let Adjust { id, lineage: _, epoch_start_ms: requested_epoch_start_ms, what, actor, reason } = command;
+    let AdjustmentReceipt { command, unit, at_ms, revision, generation, epoch_start_ms, before, after } =
+        receipt;
+    let Adjust { id, lineage: _, epoch_start_ms: requested_epoch_start_ms, what, actor, reason, .. } =
+        command;
     out.put_u128(id.0);
     write_key(&receipt.lineage(), out);
     out.put_option(*requested_epoch_start_ms);

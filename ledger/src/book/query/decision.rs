@@ -8,7 +8,7 @@ use crate::apply::request_checks::{check_form, check_gateway_options, no_plan_re
 use crate::book::plans::generations::resolve_amount_source;
 use crate::book::{Book, IdRow, LineageRequest, Path, amounts_at_full_rate, cut_rate_tokens, judge};
 use crate::capacity::ReserveOptions;
-use crate::command::{Command, Request, Reserve, Sender};
+use crate::command::{Command, Request, Reserve};
 use crate::labels::{ExplainedLimit, Explanation, LineageId};
 use crate::plan::OtherNames;
 use crate::plan::{Level, Limit, Plan};
@@ -31,52 +31,34 @@ impl ProjectedLineage {
     }
 }
 
-/// A reserve with all that is sent beside it.
-#[derive(Clone, Copy)]
-pub(super) struct SentReserve<'a> {
-    pub(super) reserve: &'a Reserve,
-    pub(super) options: &'a ReserveOptions,
-    pub(super) by_gateway: bool,
-}
-
-impl SentReserve<'_> {
-    pub(super) fn from_command(command: &Command) -> Option<SentReserve<'_>> {
-        let Command::Reserve(reserve) = command.plain() else { return None };
-        let by_gateway = matches!(command, Command::Sent { by: Some(Sender::Gateway), .. });
-        Some(SentReserve { reserve, options: command.options(), by_gateway })
-    }
-}
-
 impl Book {
     /// The refusal that a reserve would get at max(book time, `at_ms`); `None`: it would be admitted. Changes nothing.
     pub fn preview(&self, reserve: &Reserve, at_ms: u64) -> Option<Refusal> {
-        let sent = SentReserve { reserve, options: ReserveOptions::none(), by_gateway: false };
-        Some(self.preview_sent_reserve(sent, at_ms)?.0)
+        Some(self.preview_reserve(reserve, at_ms)?.0)
     }
 
-    /// As [`Book::preview`], for a reserve with its sender and its options. `None` for other commands. The flag is true if the
+    /// As [`Book::preview`], and `None` for other commands. The flag is true if the
     /// refusal would change the state of a budget's alerts. The reserve must then go through the log.
     pub fn preview_command(&self, command: &Command, at_ms: u64) -> Option<(Refusal, bool)> {
-        self.preview_sent_reserve(SentReserve::from_command(command)?, at_ms)
+        let Command::Reserve(reserve) = command else { return None };
+        self.preview_reserve(reserve, at_ms)
     }
 
-    fn preview_sent_reserve(&self, sent: SentReserve<'_>, at_ms: u64) -> Option<(Refusal, bool)> {
-        let SentReserve { reserve, options, .. } = sent;
+    fn preview_reserve(&self, reserve: &Reserve, at_ms: u64) -> Option<(Refusal, bool)> {
         let in_force = self.header.rules_version;
-        let need = reserve.request.need_beyond(options, in_force);
+        let need = reserve.request.need_beyond(reserve.options(), in_force);
         if let Some(need) = need {
             return Some((Refusal::NeedsRules { need, in_force }, false));
         }
-        self.try_preview(sent, at_ms.max(self.header.clock_ms))
+        self.try_preview(reserve, at_ms.max(self.header.clock_ms))
             .unwrap_or_else(|refusal| Some((refusal, false)))
     }
 
     /// `Err`: the request is refused before any balance is checked. `Ok`: the result as in `preview_command`.
-    fn try_preview(&self, sent: SentReserve<'_>, now_ms: u64) -> Result<Option<(Refusal, bool)>, Refusal> {
-        let SentReserve { reserve, options, by_gateway } = sent;
-        check_gateway_options(options, by_gateway)?;
+    fn try_preview(&self, reserve: &Reserve, now_ms: u64) -> Result<Option<(Refusal, bool)>, Refusal> {
+        check_gateway_options(reserve)?;
         if let Some(found) = self.find_by_id_or_key(reserve) {
-            if self.find_retried_by_key(found, reserve, options).is_some() {
+            if self.find_retried_by_key(found, reserve).is_some() {
                 return Ok(None);
             }
             return match found {
@@ -92,7 +74,7 @@ impl Book {
                 }
             };
         }
-        let Some((path, projected)) = self.project_new_reserve(sent, now_ms)? else { return Ok(None) };
+        let Some((path, projected)) = self.project_new_reserve(reserve, now_ms)? else { return Ok(None) };
         let changes_alerts = || {
             projected
                 .iter()
@@ -104,16 +86,16 @@ impl Book {
     /// The lineages of a reserve that the book does not know, with the amounts that must fit. `None` in the shadow lane.
     pub(super) fn project_new_reserve(
         &self,
-        sent: SentReserve<'_>,
+        reserve: &Reserve,
         now_ms: u64,
     ) -> Result<Option<(Path, Vec<ProjectedLineage>)>, Refusal> {
-        let request = &sent.reserve.request;
-        check_gateway_options(sent.options, sent.by_gateway)?;
-        self.check_id_is_fresh_at(sent.reserve.id, now_ms)?;
+        let request = &reserve.request;
+        check_gateway_options(reserve)?;
+        self.check_id_is_fresh_at(reserve.id, now_ms)?;
         let plan = &self.plan().ok_or_else(no_plan_refusal)?.plan;
-        let path = match &sent.options.upstream {
+        let path = match &reserve.options().upstream {
             Some(upstream) => {
-                Path::from_upstream_attempt(&self.generations, request, upstream, sent.by_gateway)?
+                Path::from_upstream_attempt(&self.generations, request, upstream, reserve.by_gateway)?
             }
             None => Path::from_request(&self.generations, request)?,
         };
@@ -121,9 +103,9 @@ impl Book {
             return check_form(request, &plan.routes[path.route]).map(|_| None);
         }
         self.check_before_balances(plan, &path, request)?;
-        self.check_stated_money(&path, request, sent.options, now_ms)?;
-        let mut projected = self.project_path(plan, &path, request, sent.options, now_ms)?;
-        if let Some(worst_case) = &sent.options.worst_case {
+        self.check_stated_money(&path, request, reserve.options(), now_ms)?;
+        let mut projected = self.project_path(plan, &path, request, reserve.options(), now_ms)?;
+        if let Some(worst_case) = &reserve.options().worst_case {
             let without_rates = projected.iter().filter(|balance| !balance.is_rate_leg);
             let route = &plan.routes[path.route];
             let terms = self.compute_budget_terms(
@@ -135,7 +117,7 @@ impl Book {
             for balance in projected.iter_mut().filter(|balance| !balance.is_rate_leg) {
                 balance.amount = terms.amount_to_fit(&balance.to_request());
             }
-        } else if sent.options.full_rate {
+        } else if reserve.options().full_rate {
             let reducing = projected.iter().filter(|balance| !balance.is_rate_leg);
             let amounts = amounts_at_full_rate(request, reducing.map(|balance| &balance.lineage));
             for balance in projected.iter_mut().filter(|balance| !balance.is_rate_leg) {

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use super::decision::{ProjectedLineage, SentReserve};
+use super::decision::ProjectedLineage;
 use crate::answer::{Reason, Receipt, Refusal, Rejection};
 use crate::book::reservations::judge::{build_refusal, find_refusal_reason};
 use crate::book::reservations::rates::compute_rate_usage;
@@ -41,16 +41,17 @@ impl Book {
     ///
     /// `None` if no line matters: the book knows the reserve, refuses it for good, or has no such limit for it.
     pub fn demand(&self, command: &Command, at_ms: u64) -> Option<Demand> {
-        let sent = SentReserve::from_command(command).filter(|sent| !self.knows_reserve(sent.reserve))?;
+        let Command::Reserve(reserve) = command else { return None };
+        if self.knows_reserve(reserve) {
+            return None;
+        }
         let now_ms = at_ms.max(self.header.clock_ms);
-        let has_place = sent.options.wait.is_some_and(|wait| wait.place.is_some());
-        let mut demand = self.compute_demand(sent, Asker::Reserve, has_place, now_ms)?;
+        let has_place = reserve.options().wait.is_some_and(|wait| wait.place.is_some());
+        let mut demand = self.compute_demand(reserve, Asker::Reserve, has_place, now_ms)?;
 
-        if let Some(attempt) = &sent.options.next_attempt {
-            let reserve =
-                Reserve { request: attempt.to_request(&sent.reserve.request), ..sent.reserve.clone() };
-            let options = attempt.to_options();
-            let next = SentReserve { reserve: &reserve, options: &options, ..sent };
+        if let Some(attempt) = &reserve.options().next_attempt {
+            let request = attempt.to_request(&reserve.request);
+            let next = &Reserve { request, options: attempt.to_options().into_shared(), ..reserve.clone() };
             if let Some(of_quotas) = self.compute_demand(next, Asker::NextAttempt, has_place, now_ms) {
                 // The request does not wait for its own limits, only to be refused by a quota.
                 if !has_place
@@ -73,15 +74,15 @@ impl Book {
     /// `None` if the book refuses the reserve, and waiting cannot change that. `has_place`: the request waits already.
     fn compute_demand(
         &self,
-        sent: SentReserve<'_>,
+        reserve: &Reserve,
         asker: Asker,
         has_place: bool,
         now_ms: u64,
     ) -> Option<Demand> {
         let active = self.generations.plan()?;
-        let request = &sent.reserve.request;
+        let request = &reserve.request;
         let weight = self.find_tenant_weight(&request.tenant);
-        let Some((path, projected)) = self.project_new_reserve(sent, now_ms).ok()? else {
+        let Some((path, projected)) = self.project_new_reserve(reserve, now_ms).ok()? else {
             return Some(Demand { weight, priority: 0, balances: Vec::new() });
         };
         if self.find_freeze_for_path(&path).is_some() {
@@ -93,7 +94,7 @@ impl Book {
         for projection in projected.iter().filter(|projection| !projection.lineage.is_unlimited()) {
             let is_short = find_refusal_reason(&projection.to_request()).is_some();
             let wait_max_ms = active.published.plan.wait_max_ms(&projection.lineage.key.limit);
-            let describe = || self.describe_balance(sent, &path, projection, wait_max_ms, now_ms);
+            let describe = || self.describe_balance(reserve, &path, projection, wait_max_ms, now_ms);
             let can_fit = projection.max_after_waiting() >= projection.amount.unwrap_or(0).max(1).into();
             // A full limit without `wait_max` refuses a waiting request only at its turn. It may have room by then.
             if is_short && !(can_fit && (wait_max_ms.is_some() || has_place)) {
@@ -101,7 +102,7 @@ impl Book {
                 return (asker == Asker::NextAttempt).then_some(Demand { weight, priority, balances });
             }
             // A quota without `wait_max` has no waiting requests, but amounts are set aside on it for next attempts.
-            let has_line = wait_max_ms.is_some() || sent.options.upstream.is_some();
+            let has_line = wait_max_ms.is_some() || reserve.options().upstream.is_some();
             if has_line && (is_short || projection.amount.is_some()) {
                 balances.push(describe());
             }
@@ -114,7 +115,7 @@ impl Book {
 
     fn describe_balance(
         &self,
-        sent: SentReserve<'_>,
+        reserve: &Reserve,
         path: &Path,
         projection: &ProjectedLineage,
         wait_max_ms: Option<u64>,
@@ -127,13 +128,13 @@ impl Book {
         let wanted = if projection.is_rate_leg {
             projection.amount
         } else {
-            sent.reserve.request.amounts_asked().get(lineage.unit)
+            reserve.request.amounts_asked().get(lineage.unit)
         };
         BalanceDemand {
             key: Arc::clone(&lineage.key),
             wait_max_ms: wait_max_ms.unwrap_or(0),
             keeps_order: lineage.kind != LimitKind::Total,
-            is_quota: sent.options.upstream.is_some(),
+            is_quota: reserve.options().upstream.is_some(),
             cost: wanted.unwrap_or(0).min(attainable),
             available: signed(lineage.current.columns.available).minus(signed(lineage.debt)),
             held: projection.to_request().held(),

@@ -169,7 +169,7 @@ limits:
             hold_ttl_ms: None,
         };
         let (id, request_digest) = (ReservationId::from_parts(at_ms, number), request.digest());
-        Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key: None })
+        Command::Reserve(Reserve::new(id, request_digest, request))
     }
 
     fn publish(document: &str) -> Command {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use crate::answer::{Hold, LABEL_NAMES_FIELD, Refusal};
-use crate::apply::context::CommandContext;
 use crate::apply::invalid;
 use crate::apply::request_checks::{check_form, check_request, no_plan_refusal, no_route_refusal};
 use crate::book::accounts::names::LineageNames;
@@ -16,7 +15,7 @@ use crate::book::plans::generations::Generations;
 use crate::book::store::index_hash::{hash_more, hash_names};
 use crate::book::{Book, HoldTimes};
 use crate::cache::prefetch;
-use crate::command::Request;
+use crate::command::{Request, Reserve};
 use crate::exact::Exact;
 use crate::ids::{ModelName, RegionName, RouteName, UpstreamName, UserId};
 use crate::labels::{Labels, SentLabels, join_dimensions};
@@ -240,14 +239,14 @@ impl Book {
     #[inline]
     pub(crate) fn with_reserve_path<T>(
         &mut self,
-        request: &Request,
-        context: &CommandContext<'_>,
+        reserve: &Reserve,
         work: impl FnOnce(&mut Book, &mut Path) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        let Some(upstream) = &context.options.upstream else {
+        let request = &reserve.request;
+        let Some(upstream) = &reserve.options().upstream else {
             return self.with_path(request, work);
         };
-        let by_gateway = context.is_by_gateway();
+        let by_gateway = reserve.by_gateway;
         let mut path = Path::from_upstream_attempt(&self.generations, request, upstream, by_gateway)?;
         work(self, &mut path)
     }

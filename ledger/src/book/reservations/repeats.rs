@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use crate::answer::{Refusal, State};
 use crate::apply::CommandOutcome;
 use crate::book::{Book, IdRow};
-use crate::capacity::ReserveOptions;
 use crate::command::Reserve;
 
 impl Reserve {
@@ -29,16 +28,11 @@ impl Book {
         })
     }
 
-    /// The row index of `found`, if [`ReserveOptions::key_only`] makes its receipt the answer. A report was never run, so it is
+    /// The row index of `found`, if the option `key_only` makes its receipt the answer. A report was never run, so it is
     /// no earlier attempt of a request.
-    pub(crate) fn find_retried_by_key(
-        &self,
-        found: IdRow,
-        reserve: &Reserve,
-        options: &ReserveOptions,
-    ) -> Option<u32> {
+    pub(crate) fn find_retried_by_key(&self, found: IdRow, reserve: &Reserve) -> Option<u32> {
         let IdRow::Reservation(row_index) = found else { return None };
-        if !options.key_only {
+        if !reserve.options().key_only {
             return None;
         }
         let row = self.reservations.get(row_index);

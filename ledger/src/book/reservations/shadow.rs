@@ -177,7 +177,7 @@ limits:
         };
         let request_digest = request.digest();
         let id = ReservationId::from_parts(NOW_MS, number);
-        Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key: None })
+        Command::Reserve(Reserve::new(id, request_digest, request))
     }
 
     fn publish(plan: &str) -> Command {

@@ -139,7 +139,7 @@ impl Book {
         ahead: &mut LineagesAhead,
     ) {
         for command in commands {
-            if let Command::Reserve(reserve) = command.plain() {
+            if let Command::Reserve(reserve) = command {
                 self.derived.shares.prefetch(&reserve.request.tenant);
             }
         }
@@ -184,7 +184,7 @@ impl Book {
         // First pass: hashes each reserve, and begins to load its entry in the cache of paths.
         let mut hashes = [0; PREFETCH_COMMANDS];
         for (hash, command) in hashes.iter_mut().zip(commands) {
-            if let Command::Reserve(reserve) = command.plain() {
+            if let Command::Reserve(reserve) = command {
                 *hash = hash_request(&reserve.request);
                 paths.prefetch(*hash);
             }
@@ -196,7 +196,7 @@ impl Book {
         let mut last_reserved_id = None;
         let prefetch_row = |id| self.reservations.prefetch(self.derived.guess_row_index(id)?);
         for ((command_index, command), hash) in (0..).zip(commands).zip(hashes) {
-            let first = match command.plain() {
+            let first = match command {
                 Command::Reserve(reserve) => {
                     last_reserved_id = Some(reserve.id);
                     let path = paths.guess(hash).inspect(|path| prefetch(*path));

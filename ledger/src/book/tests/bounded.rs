@@ -29,7 +29,7 @@ fn of_commands(users: u64) -> Vec<(&'static str, Counts)> {
     for user in [known, new] {
         let (id, reserve) = crowd.request(user, 10);
         found.push(("reserve", touched(&mut crowd, &[reserve])));
-        found.push(("renew", touched(&mut crowd, &[Command::Renew(Renew { id, extend_ms: 90_000 })])));
+        found.push(("renew", touched(&mut crowd, &[Command::Renew(Renew::new(id, 90_000))])));
         found.push(("start", touched(&mut crowd, &[start(id)])));
         found.push(("settle", touched(&mut crowd, &[settle(id, 20)])));
         let id = crowd.reserve(user, 10);

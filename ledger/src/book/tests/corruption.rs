@@ -50,17 +50,11 @@ fn reserve(number: u128, tokens: u64) -> Command {
         hold_ttl_ms: None,
     };
     let request_digest = request.digest();
-    Command::Reserve(Reserve {
-        id: ReservationId::from_parts(NOW_MS, number),
-        attempt: 1,
-        request,
-        request_digest,
-        key: None,
-    })
+    Command::Reserve(Reserve::new(ReservationId::from_parts(NOW_MS, number), request_digest, request))
 }
 
 fn release(number: u128) -> Command {
-    Command::Release(Release { id: ReservationId::from_parts(NOW_MS, number) })
+    Command::Release(Release::new(ReservationId::from_parts(NOW_MS, number)))
 }
 
 fn publish(document: &str) -> Command {
@@ -343,7 +337,7 @@ limits:
         let crate::Answer::Reservation(receipt) = entry(&mut book, now_ms, Command::Reserve(reserve)) else {
             panic!("{user} was refused")
         };
-        entry(&mut book, now_ms, Command::Release(Release { id }));
+        entry(&mut book, now_ms, Command::Release(Release::new(id)));
         receipt.hold.legs[0].epoch_start_ms
     };
     let now = |hours: u64| Some((NOW_MS + hours * HOUR_MS) / HOUR_MS * HOUR_MS);
@@ -400,9 +394,9 @@ fn the_usage_of_a_withdrawn_limit_is_told_before_it_is_dropped() {
     let mut book = book();
     let id = ReservationId::from_parts(NOW_MS, 1);
     let operation: crate::ids::OperationId = "op".parse().unwrap();
-    entry(&mut book, NOW_MS, Command::Start(Start { id, operation: operation.clone() }));
+    entry(&mut book, NOW_MS, Command::Start(Start::new(id, operation.clone())));
     let actual = Amounts::NONE.with(Unit::Tokens, 30);
-    entry(&mut book, NOW_MS, Command::Settle(Settle { id, operation, actual, estimated: false }));
+    entry(&mut book, NOW_MS, Command::Settle(Settle::new(id, operation, actual)));
     let start = PLAN.find("  total:").unwrap();
     let without = &PLAN[..start];
     let publish = Command::PublishPlan(PublishPlan {
@@ -585,7 +579,7 @@ fn new_lineages_pass_a_gap_between_plans() {
     publish_at(&mut book, NOW_MS, &daily(100, 900));
     entry(&mut book, NOW_MS, reserve(1, 40));
     let id = ReservationId::from_parts(NOW_MS, 1);
-    entry(&mut book, NOW_MS, Command::Start(Start { id, operation: "operation-1".parse().unwrap() }));
+    entry(&mut book, NOW_MS, Command::Start(Start::new(id, "operation-1".parse().unwrap())));
     publish_at(&mut book, NOW_MS, PLAN);
     let later_ms = NOW_MS + 10 * DAY_MS;
     for round in 0..=PLANS_KEPT_MAX as u64 {

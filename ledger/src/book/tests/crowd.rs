@@ -90,7 +90,7 @@ impl Crowd {
             hold_ttl_ms: None,
         };
         let request_digest = request.digest();
-        (id, Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key: None }))
+        (id, Command::Reserve(Reserve::new(id, request_digest, request)))
     }
 
     pub(crate) fn reserve(&mut self, user: u64, tokens: u64) -> ReservationId {
@@ -132,16 +132,16 @@ fn operation() -> OperationId {
 }
 
 pub(crate) fn start(id: ReservationId) -> Command {
-    Command::Start(Start { id, operation: operation() })
+    Command::Start(Start::new(id, operation()))
 }
 
 pub(crate) fn settle(id: ReservationId, tokens: u64) -> Command {
     let actual = Amounts::NONE.with(Unit::Tokens, tokens);
-    Command::Settle(Settle { id, operation: operation(), actual, estimated: false })
+    Command::Settle(Settle::new(id, operation(), actual))
 }
 
 pub(crate) fn release(id: ReservationId) -> Command {
-    Command::Release(Release { id })
+    Command::Release(Release::new(id))
 }
 
 fn publish(document: &str) -> Command {

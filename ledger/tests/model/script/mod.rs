@@ -356,31 +356,32 @@ impl Script {
                     Request { minimum: *minimum, hold_ttl_ms: *ttl_ms, ..subject.request(*amounts) };
                 let request_digest = request.digest();
                 let key = key.map(|key| IdempotencyKey::new(format!("key{key}")).unwrap());
-                Command::Reserve(Reserve { id: id.ulid(), attempt: 2, request, request_digest, key })
+                Command::Reserve(Reserve {
+                    attempt: 2,
+                    key,
+                    ..Reserve::new(id.ulid(), request_digest, request)
+                })
             }
-            Act::Start { id, operation: number } => {
-                Command::Start(Start { id: id.ulid(), operation: operation(number) })
-            }
+            Act::Start { id, operation: number } => Command::Start(Start::new(id.ulid(), operation(number))),
             Act::Settle { id, operation: number, actual, estimated } => {
                 let (actual, estimated) = (*actual, *estimated);
-                Command::Settle(Settle { id: id.ulid(), operation: operation(number), actual, estimated })
+                Command::Settle(Settle { estimated, ..Settle::new(id.ulid(), operation(number), actual) })
             }
             Act::Correct { id, operation: number, actual } => {
-                Command::Correct(Correct { id: id.ulid(), operation: operation(number), actual: *actual })
+                Command::Correct(Correct::new(id.ulid(), operation(number), *actual))
             }
             Act::Lower { id, operation: number, amounts } => Command::LowerHold(LowerHold {
                 on_budgets: Amounts::NONE,
                 id: id.ulid(),
                 operation: operation(number),
                 amounts: *amounts,
+                caller: None,
             }),
-            Act::Release { id } => Command::Release(Release { id: id.ulid() }),
-            Act::Renew { id, extend_ms } => Command::Renew(Renew { id: id.ulid(), extend_ms: *extend_ms }),
-            Act::Report { id, subject, used } => Command::Report(Box::new(Report {
-                id: id.ulid(),
-                request: subject.request(*used),
-                key: None,
-            })),
+            Act::Release { id } => Command::Release(Release::new(id.ulid())),
+            Act::Renew { id, extend_ms } => Command::Renew(Renew::new(id.ulid(), *extend_ms)),
+            Act::Report { id, subject, used } => {
+                Command::Report(Box::new(Report::new(id.ulid(), subject.request(*used))))
+            }
             Act::Decide { id, bookings } => Command::ResolveDispute(ResolveDispute {
                 id: id.ulid(),
                 verdict: bookings.map_or(Verdict::Void, |bookings| Verdict::Confirm { bookings }),
@@ -395,7 +396,7 @@ impl Script {
                 booking: reverse::blank(id.ulid()),
             })),
             Act::Unknown { id, operation: number } => {
-                Command::ReportUnknown(ReportUnknown { id: id.ulid(), operation: operation(number) })
+                Command::ReportUnknown(ReportUnknown::new(id.ulid(), operation(number)))
             }
             Act::Publish { variant, expected, force } => {
                 let text = self.documents[usize::from(*variant)].as_str();
@@ -454,11 +455,13 @@ impl Script {
                 scope: scope_of(subject, *of_user),
                 actor,
                 reason: "test".to_owned(),
+                labels: Default::default(),
             }),
             Act::Unfreeze { subject, of_user } => Command::Unfreeze(Unfreeze {
                 scope: scope_of(subject, *of_user),
                 actor,
                 reason: "test".to_owned(),
+                labels: Default::default(),
             }),
             Act::Adjust { id, limit, subject, old_epoch, what } => Command::Adjust(Box::new(Adjust {
                 id: id.adjustment(),
@@ -467,6 +470,7 @@ impl Script {
                 what: *what,
                 actor,
                 reason: "test".to_owned(),
+                labels: Default::default(),
             })),
             Act::ReportTraffic { gateway: number, sequence } => {
                 let tenant = Some(TenantId::new(format!("t{}", number % 2)).unwrap());

@@ -24,22 +24,22 @@ pub fn add_to(document: &str, shape: u64, variant: u8, scale: Scale) -> String {
 
 /// The command as a gateway sends it. The numbers follow from the step, so that other steps can be left out.
 pub fn send_as_gateway(command: Command, act: &Act) -> Command {
-    match act {
-        Act::Reserve { id, .. } => {
+    match (command, act) {
+        (Command::Reserve(mut reserve), Act::Reserve { id, .. }) => {
             let number = u64::from(id.number);
             let rate_tokens = match number % 8 {
                 0 => None,
                 1 => Some(u64::MAX),
                 _ => Some(number * 7 % 15),
             };
-            let options = ReserveOptions { rate_tokens, ..command.options().clone() };
-            command.with_options(options.into_shared()).sent_by(Some(&Sender::Gateway))
+            reserve.options = ReserveOptions { rate_tokens, ..reserve.options().clone() }.into_shared();
+            Command::Reserve(reserve).sent_by(Some(&Sender::Gateway))
         }
-        Act::Settle { id, actual, .. } => {
+        (Command::Settle(mut settle), Act::Settle { id, actual, .. }) => {
             let number = u64::from(id.number) * 11 + actual.get(Unit::Tokens).unwrap_or(0) % 13;
-            let rate_tokens = (!number.is_multiple_of(3)).then_some(number % 40);
-            command.with_options(ReserveOptions::for_settlement(rate_tokens))
+            settle.rate_tokens = (!number.is_multiple_of(3)).then_some(number % 40);
+            Command::Settle(settle)
         }
-        _ => command,
+        (command, _) => command,
     }
 }

@@ -44,7 +44,7 @@ impl Caller {
         self.check_rights(command, cx)?;
         check_name(command, cx)?;
         self.set_actor(command);
-        let original_id = self.hide_foreign_reservation(command.plain_mut(), cx)?;
+        let original_id = self.hide_foreign_reservation(command, cx)?;
         self.add_own_labels(command, cx)?;
         self.drop_gateway_name(command);
         Ok(original_id)
@@ -71,9 +71,7 @@ impl Caller {
             );
             return Err(Failure::new(ErrorReason::Denied, message));
         }
-        if self.is_frozen
-            && matches!(command.plain(), Command::Reserve(_) | Command::Start(_) | Command::Report(_))
-        {
+        if self.is_frozen && matches!(command, Command::Reserve(_) | Command::Start(_) | Command::Report(_)) {
             return Err(Failure::new(ErrorReason::Denied, PERSON_FROZEN));
         }
         Ok(())
@@ -98,26 +96,27 @@ impl Caller {
 
     /// A tenant cannot put a gateway's name into the usage record.
     fn drop_gateway_name(&self, command: &mut Command) {
-        let sent_details = self.tenant().and_then(|_| v1::UsageDetails::decode(command.details()).ok());
+        let sent_details =
+            self.tenant().and_then(|_| v1::UsageDetails::decode(command.details().as_bytes()).ok());
         if let Some(sent_details) = sent_details.filter(|sent_details| !sent_details.gateway.is_empty()) {
             let details = usage::details(v1::UsageDetails { gateway: String::new(), ..sent_details });
-            *command = std::mem::replace(command, Command::Tick).with_details(details);
+            command.set_details(details);
         }
     }
 
     /// Adds the labels of the caller's credential to a tenant's reserve or report. Refuses a command that has such
     /// labels already.
     fn add_own_labels(&self, command: &mut Command, cx: &Context) -> Result<(), Failure> {
-        if self.tenant().is_none() || !matches!(command.plain(), Command::Reserve(_) | Command::Report(_)) {
+        if self.tenant().is_none() || !matches!(command, Command::Reserve(_) | Command::Report(_)) {
             return Ok(());
         }
-        if !command.labels().of_credential.is_empty() {
+        if !command.request_labels().of_credential.is_empty() {
             let problem = "only gateways and operators can state them; the member knows those of a tenant's key by itself";
             return Err(FieldError::new("credential_labels", problem).into());
         }
         let of_credential = cx.replica().read(|book| self.own_labels(book));
         if !of_credential.is_empty() {
-            let labels = SentLabels { named: command.labels().named.clone(), of_credential };
+            let labels = SentLabels { named: command.labels().clone(), of_credential };
             *command = std::mem::replace(command, Command::Tick).with_labels(labels);
         }
         Ok(())
@@ -130,7 +129,7 @@ impl Caller {
                 |book: &Book| book.credential(id).is_some_and(|row| row.credential.holder == Holder::Admin);
             cx.replica().read(has_admin_holder)
         };
-        match command.plain() {
+        match command {
             Command::SetKey(key) if is_admin_credential(&key.set.id) => Role::Admin,
             // Otherwise an operator could become an admin.
             Command::SetCredential(set)

@@ -121,12 +121,11 @@ impl AdmittedCall {
     /// earlier route, with milder terms and without the freezes of the model's own route. A small `rate_tokens` would pass the
     /// rates, and `next_attempt` would block a quota. A tenant's key is refused also if access is open.
     pub(super) fn check_options(&self, command: &Command) -> Result<(), FieldError> {
-        let options = command.options();
         let field = if !command.other_names().is_empty() {
             "other_names"
-        } else if options.rate_tokens.is_some() {
+        } else if command.rate_tokens().is_some() {
             "rate_tokens"
-        } else if options.next_attempt.is_some() {
+        } else if command.options().next_attempt.is_some() {
             "next_attempt"
         } else {
             return Ok(());

@@ -44,8 +44,8 @@ pub(super) struct PersonCheck<'a> {
 
 impl PersonCheck<'_> {
     pub(super) fn check(&self, command: &Command) -> Result<(), Failure> {
-        let labels = &command.labels().named;
-        match command.plain() {
+        let labels = command.labels();
+        match command {
             Command::RemoveCredential(remove) => self.check_removal(remove),
             _ if self.person.is_frozen => Err(denied_failure(PERSON_FROZEN)),
             Command::SetKey(key) => {
@@ -173,24 +173,27 @@ impl Context {
         if let Some(caller) = super::caller() {
             caller.check(&mut command, self)?;
         }
-        let Command::Freeze(freeze) = command.plain() else { return self.propose_one(command, at).await };
-        let frozen_by_other_person = self.replica().read(|book| {
-            match find_freeze_cause(book, &freeze.scope, &command.labels().named) {
+        let Command::Freeze(freeze) = &command else { return self.propose_one(command, at).await };
+        let frozen_by_other_person =
+            self.replica().read(|book| match find_freeze_cause(book, &freeze.scope, &freeze.labels) {
                 Some(FreezeCause::Operator { actor, .. }) => {
                     actor.as_str().starts_with(ACTOR_PREFIX) && *actor != freeze.actor
                 }
                 _ => false,
-            }
-        });
+            });
         if !frozen_by_other_person {
             return self.propose_one(command, at).await;
         }
         let scope = freeze.scope.clone();
         let actor = freeze.actor.clone();
         // The old freeze is lifted and the new one is set in one log entry, so that no request passes between them.
-        let lift = Command::Unfreeze(Unfreeze { scope, actor, reason: "taken over by an operator".into() });
-        let (mut answers, first_revision) =
-            self.propose_all(&[lift.with_labels(command.labels().clone()), command], at).await?;
+        let lift = Command::Unfreeze(Unfreeze {
+            scope,
+            actor,
+            reason: "taken over by an operator".into(),
+            labels: freeze.labels.clone(),
+        });
+        let (mut answers, first_revision) = self.propose_all(&[lift, command], at).await?;
         Ok((answers.pop().ok_or_else(failures::lost_answer)?, first_revision + 1))
     }
 }

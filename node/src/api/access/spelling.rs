@@ -21,7 +21,7 @@ impl Context {
         if spelling == Spelling::AsGiven || self.removes_what_exists(command) {
             return Ok(());
         }
-        let user = match command.plain_mut() {
+        let user = match command {
             Command::Reserve(reserve) => &mut reserve.request.user,
             Command::Report(report) => &mut report.request.user,
             Command::Freeze(freeze) => &mut freeze.scope.user,
@@ -56,9 +56,9 @@ impl Context {
     }
 
     fn removes_what_exists(&self, command: &Command) -> bool {
-        let labels = &command.labels().named;
+        let labels = command.labels();
         let read = |exists: &dyn Fn(&Book) -> bool| self.replica().read(exists);
-        match command.plain() {
+        match command {
             Command::Unfreeze(unfreeze) => {
                 read(&|book| find_freeze_cause(book, &unfreeze.scope, labels).is_some())
             }

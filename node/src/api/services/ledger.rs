@@ -6,9 +6,7 @@ use holdfast_ledger::Command;
 use holdfast_ledger::command::Sender;
 use holdfast_ledger::ids::ReservationId;
 use holdfast_proto::convert::answers::encode_answer;
-use holdfast_proto::convert::commands::{
-    decode_correct, decode_report, decode_reserve, decode_sender, decode_settle,
-};
+use holdfast_proto::convert::commands::decode_sender;
 use holdfast_proto::{Failure, FieldError, v1};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -55,7 +53,7 @@ impl LedgerService {
         let claimed =
             request.get_ref().by_gateway.then_some(Sender::Gateway).or(operator.map(Sender::Operator));
         let by = admitted.sender(claimed);
-        let report = decode_report(request.get_ref())?;
+        let report = Command::Report(Box::new(request.get_ref().try_into()?));
         admitted.check_options(&report)?;
         let (answer, revision) = self.cx.propose_with_sender(report, by, at).await?;
         encode_answer(&answer, revision, None)
@@ -84,10 +82,10 @@ fn find_admitted_call<T>(request: &Request<T>) -> Result<access::AdmittedCall, F
 fn decode(wire: &v1::batch_command::Command) -> Result<Command, FieldError> {
     use v1::batch_command::Command as Wire;
     Ok(match wire {
-        Wire::Reserve(wire) => decode_reserve(wire)?,
+        Wire::Reserve(wire) => Command::Reserve(wire.try_into()?),
         Wire::Start(wire) => Command::Start(wire.try_into()?),
-        Wire::Settle(wire) => decode_settle(wire)?,
-        Wire::Correct(wire) => decode_correct(wire)?,
+        Wire::Settle(wire) => Command::Settle(wire.try_into()?),
+        Wire::Correct(wire) => Command::Correct(wire.try_into()?),
         Wire::Renew(wire) => Command::Renew(wire.try_into()?),
         Wire::Release(wire) => Command::Release(wire.try_into()?),
         Wire::ReportUnknown(wire) => Command::ReportUnknown(wire.try_into()?),

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use holdfast_ledger::command::{Freeze, ResolveUnknown, Unfreeze};
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::{Command, ReservationId};
-use holdfast_proto::convert::adjust::{decode_adjust, encode_adjusted};
+use holdfast_proto::convert::adjust::encode_adjusted;
 use holdfast_proto::convert::answers::encode_answer;
 use holdfast_proto::convert::disputes::{encode_dispute, encode_resolved};
-use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::convert::operators::decode_place;
 use holdfast_proto::convert::queries::encode_audit;
 use holdfast_proto::{Failure, FieldError, v1};
@@ -112,8 +111,7 @@ impl OperationsService {
         request: Request<v1::FreezeRequest>,
     ) -> Result<v1::FreezeResponse, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-        let labels = decode_labels("labels", &request.get_ref().labels)?;
-        let freeze = Command::Freeze(Freeze::try_from(request.get_ref())?).with_labels(labels.into());
+        let freeze = Command::Freeze(Freeze::try_from(request.get_ref())?);
         self.cx.refuse_twins_in(&freeze, at).await?;
         let (changed, revision) = self.cx.change_freeze(freeze, at).await?;
         Ok(v1::FreezeResponse { revision, changed })
@@ -231,8 +229,7 @@ impl OperationsService {
         request: Request<v1::UnfreezeRequest>,
     ) -> Result<v1::UnfreezeResponse, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-        let labels = decode_labels("labels", &request.get_ref().labels)?;
-        let unfreeze = Command::Unfreeze(Unfreeze::try_from(request.get_ref())?).with_labels(labels.into());
+        let unfreeze = Command::Unfreeze(Unfreeze::try_from(request.get_ref())?);
         self.cx.refuse_twins_in(&unfreeze, at).await?;
         let (changed, revision) = self.cx.change_freeze(unfreeze, at).await?;
         Ok(v1::UnfreezeResponse { revision, changed })
@@ -243,7 +240,7 @@ impl OperationsService {
         request: Request<v1::AdjustRequest>,
     ) -> Result<v1::AdjustResponse, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-        let adjust = decode_adjust(request.get_ref())?;
+        let adjust = Command::Adjust(Box::new(request.get_ref().try_into()?));
         self.cx.refuse_twins_in(&adjust, at).await?;
         let (answer, revision) = self.cx.propose_one(adjust, at).await?;
         encode_adjusted(&answer, revision)

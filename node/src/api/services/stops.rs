@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::capacity::{BalanceDemand, Demand, LineRefusal, ReserveOptions, UpstreamAttempt};
-use holdfast_ledger::command::{Request, Reserve, Sender};
+use holdfast_ledger::command::{Request, Reserve};
 use holdfast_ledger::labels::Explanation;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Book, Command, ReservationId};
@@ -89,16 +89,12 @@ impl StopSearch<'_> {
 
     /// `None` if the book refuses the request, and waiting cannot change that.
     fn find_demand(&self, book: &Book, next_attempt: Option<Box<UpstreamAttempt>>) -> Option<Demand> {
-        let reserve = Reserve {
-            id: ReservationId::from_parts(self.now_ms.max(book.clock_ms()), 0),
-            attempt: 1,
-            request: self.request.clone(),
-            request_digest: self.request.digest(),
-            key: None,
-        };
-        let command = Command::Reserve(reserve)
-            .with_options(Some(Arc::new(ReserveOptions { next_attempt, ..self.options.clone() })))
-            .sent_by(Some(&Sender::Gateway));
+        let id = ReservationId::from_parts(self.now_ms.max(book.clock_ms()), 0);
+        let command = Command::Reserve(Reserve {
+            options: Some(Arc::new(ReserveOptions { next_attempt, ..self.options.clone() })),
+            by_gateway: true,
+            ..Reserve::new(id, self.request.digest(), self.request.clone())
+        });
         book.demand(&command, self.now_ms)
     }
 

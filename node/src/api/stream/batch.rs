@@ -197,14 +197,6 @@ impl<W: Wire> Batch<W> {
             let DecodedCommand { mut head, mut command } = decoded?;
             head.by = self.admitted.sender(head.by);
 
-            // Move the optional parts from the head into the command.
-            if !head.details.is_empty() {
-                command = command.map(|command| command.with_details(std::mem::take(&mut head.details)));
-            }
-            if head.options.is_some() {
-                command = command.map(|command| command.with_options(head.options.take()));
-            }
-
             // A command that passes the checks joins a group. Any other is refused at once.
             let checked = match &mut command {
                 _ if count > BATCH_COMMANDS_MAX => Err(too_many_commands(count).into()),

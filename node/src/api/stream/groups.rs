@@ -70,7 +70,7 @@ impl CommandGroup {
 
     #[inline]
     pub(crate) fn add(&mut self, head: Head, command: Command, hidden: Option<OriginalId>) {
-        let Head { correlation, deadline_ms: _, want, start, by, details: _, options: _ } = head;
+        let Head { correlation, deadline_ms: _, want, start, by } = head;
         self.pending_answers.push(PendingAnswer {
             correlation,
             kind: Kind::of(&command),
@@ -166,8 +166,8 @@ mod tests {
     fn a_large_message_fills_one_group_after_the_other() {
         let (now, mut groups) = (Instant::now(), Vec::new());
         let id = ReservationId(1);
-        let start = Command::Start(Start { id, operation: "op".parse().expect("an id") });
-        let pairs = std::iter::repeat_n([start, Command::Release(Release { id })], COST_MAX + 1);
+        let start = Command::Start(Start::new(id, "op".parse().expect("an id")));
+        let pairs = std::iter::repeat_n([start, Command::Release(Release::new(id))], COST_MAX + 1);
         for command in pairs.flatten() {
             group_for(&mut groups, now, now, COST_MAX).add(Head::default(), command, None);
         }

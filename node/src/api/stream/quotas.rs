@@ -17,7 +17,7 @@ pub(super) struct QuotaRequest {
 impl QuotaRequest {
     /// A request for the quotas after `command`.
     pub(crate) fn for_command(command: &Command) -> QuotaRequest {
-        let request = match command.plain() {
+        let request = match command {
             Command::Reserve(reserve) => Some(Box::new(reserve.request.clone())),
             _ => None,
         };

@@ -46,7 +46,7 @@ fn add(commands: Vec<Command>, pending_answers: &mut [PendingAnswer]) -> (Vec<Co
         if room > 0
             && let (Some(id), Some(operation)) = (id, pending.start.take())
         {
-            all.push(Command::Start(Start { id, operation }));
+            all.push(Command::Start(Start::new(id, operation)));
             new_ids.push(id);
             pending.is_started = true;
             room -= 1;

@@ -32,10 +32,10 @@ type ReadPart<P> = fn(&mut Comparison, Permissions<'_>, &Book, Option<P>) -> Opt
 impl Context {
     /// Refuses a command that would stop or change a twin.
     pub(super) async fn refuse_twins_in(&self, command: &Command, at: Instant) -> Result<(), Failure> {
-        let labels = &command.labels().named;
+        let labels = command.labels();
         let adjusted;
         let generated;
-        let names = match command.plain() {
+        let names = match command {
             Command::Freeze(freeze) => self.omit_priced_model(Names::from_freeze(&freeze.scope, labels)),
             Command::Unfreeze(lift) => self.omit_priced_model(Names::from_freeze(&lift.scope, labels)),
             Command::SetAmount(set) if set.amount.is_some() => {
@@ -53,8 +53,8 @@ impl Context {
             Command::RemoveCredential(remove) => Names { key: Some(remove.id.as_str()), ..Names::default() },
             _ => return Ok(()),
         };
-        self.refuse_twins(names, matches!(command.plain(), Command::Freeze(_)), at).await?;
-        match command.plain() {
+        self.refuse_twins(names, matches!(command, Command::Freeze(_)), at).await?;
+        match command {
             // What was set under the wrong tenant can still be removed.
             Command::Unfreeze(_) => Ok(()),
             Command::SetAmount(set) if set.amount.is_none() => Ok(()),

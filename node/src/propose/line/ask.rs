@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use holdfast_ledger::capacity::{BalanceDemand, LineRefusal, Wait, Waiting};
-use holdfast_ledger::command::{Request, Reserve, Sender};
+use holdfast_ledger::command::{Request, Reserve};
 use holdfast_ledger::{Command, ReservationId};
 
 /// A place belongs to one request of one tenant.
@@ -28,10 +28,10 @@ pub(super) struct Ask<'a> {
 
 impl Ask<'_> {
     pub(super) fn from_command(command: &Command) -> Option<Ask<'_>> {
-        let Command::Reserve(reserve) = command.plain() else { return None };
+        let Command::Reserve(reserve) = command else { return None };
         let options = command.options();
         let wait = options.wait.unwrap_or_default();
-        let is_by_gateway = matches!(command, Command::Sent { by: Some(Sender::Gateway), .. });
+        let is_by_gateway = reserve.by_gateway;
         let mut context = DefaultHasher::new();
         (&reserve.request.tenant, &reserve.request.user).hash(&mut context);
         if !is_by_gateway {

@@ -70,7 +70,7 @@ impl Lines {
     pub(crate) fn find_refusal_candidates(&self, commands: &[Command]) -> Vec<usize> {
         let places = self.has_places.load(Ordering::Acquire).then(|| self.places.lock());
         let may_stop = |command: &Command| {
-            let Command::Reserve(reserve) = command.plain() else { return false };
+            let Command::Reserve(reserve) = command else { return false };
             let options = command.options();
             options.next_attempt.is_some()
                 || options.wait.is_some_and(|wait| wait.place.is_some())
@@ -120,13 +120,13 @@ impl Lines {
     ) {
         for ((command, answer), revision) in commands.iter().zip(answers).zip(first_revision..) {
             // A repeated settlement gets the receipt of the first one, which has an earlier revision.
-            if let (Command::Settle(_), Answer::Reservation(receipt)) = (command.plain(), &*answer)
+            if let (Command::Settle(settle), Answer::Reservation(receipt)) = (command, &*answer)
                 && receipt.ended_revision == Some(revision)
             {
-                self.correct_shares(book, receipt, command.options().rate_tokens);
+                self.correct_shares(book, receipt, settle.rate_tokens);
             }
             if let (Command::Start(_) | Command::Release(_), Answer::Reservation(receipt)) =
-                (command.plain(), &*answer)
+                (command, &*answer)
             {
                 self.change(now_ms, |places| places.cancel_next_attempt(receipt.id));
             }

@@ -50,7 +50,7 @@ async fn lists_come_in_pages_and_whole_while_they_fit_in_a_message() {
     assert!(gateways.iter().map(|entry| &entry.name).eq(names), "{gateways:?}");
     let query = v1::ListStatementsRequest { tenant: "acme".into(), ..Default::default() };
     let statements = eventually("every epoch has ended", async || {
-        let statements = client.statements(query.clone()).await.unwrap().statements;
+        let statements = client.statements(query.clone(), &Default::default()).await.unwrap().statements;
         (statements.len() == names.len()).then_some(statements)
     })
     .await;

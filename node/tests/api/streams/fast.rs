@@ -60,15 +60,15 @@ fn reserve(tenant: &str, amount: u64) -> Reserve {
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
     };
-    Reserve { id: new_id(), attempt: 1, request, request_digest: [0; 32], key: None }
+    Reserve::new(new_id(), [0; 32], request)
 }
 
 fn start(id: ReservationId, operation: &str) -> Command {
-    Command::Start(Start { id, operation: operation.parse().unwrap() })
+    Command::Start(Start::new(id, operation.parse().unwrap()))
 }
 
 fn settle(id: ReservationId, actual: Amounts, estimated: bool) -> Command {
-    Command::Settle(Settle { id, operation: "op".parse().unwrap(), actual, estimated })
+    Command::Settle(Settle { estimated, ..Settle::new(id, "op".parse().unwrap(), actual) })
 }
 
 /// What does not depend on when the command was sent.
@@ -173,27 +173,27 @@ async fn refusals_and_admissions(both: &Both) {
 
 async fn ends(both: &Both) {
     let id = both.reserved("c", 600).await;
-    both.receipt(Command::Renew(Renew { id, extend_ms: 1 })).await;
+    both.receipt(Command::Renew(Renew::new(id, 1))).await;
     assert_eq!(both.receipt(start(id, "op")).await.operation, Some("op".parse().unwrap()));
     assert_eq!(both.refused(start(id, "other")).await, ErrorReason::Conflict);
-    assert_eq!(both.refused(Command::Release(Release { id })).await, ErrorReason::WrongState);
+    assert_eq!(both.refused(Command::Release(Release::new(id))).await, ErrorReason::WrongState);
     assert_eq!(both.receipt(settle(id, tokens(1_200), false)).await.state, State::SettledWithDebt);
 
     let id = both.reserved("d", 600).await;
     both.receipt(start(id, "op")).await;
     both.receipt(settle(id, Amounts::NONE, true)).await;
-    let correct = Correct { id, operation: "op".parse().unwrap(), actual: tokens(3) };
+    let correct = Correct::new(id, "op".parse().unwrap(), tokens(3));
     assert_eq!(both.receipt(Command::Correct(correct)).await.used().unwrap().get(Unit::Tokens), Some(3));
 
     let id = both.reserved("d", 100).await;
     both.receipt(start(id, "op")).await;
-    let unknown = Command::ReportUnknown(ReportUnknown { id, operation: "op".parse().unwrap() });
+    let unknown = Command::ReportUnknown(ReportUnknown::new(id, "op".parse().unwrap()));
     assert_eq!(both.receipt(unknown).await.state, State::UsageUnknown);
 
     let id = both.reserved("d", 100).await;
-    assert_eq!(both.receipt(Command::Release(Release { id })).await.state, State::Released);
+    assert_eq!(both.receipt(Command::Release(Release::new(id))).await.state, State::Released);
     let never = reserve("d", 1);
-    let closed = both.submit(Command::Release(Release { id: never.id })).await;
+    let closed = both.submit(Command::Release(Release::new(never.id))).await;
     assert_eq!(closed, Ok(Done::Tombstone(never.id)));
     assert_eq!(both.refused(Command::Reserve(never)).await, ErrorReason::WrongState);
 

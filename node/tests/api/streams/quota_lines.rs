@@ -114,7 +114,7 @@ limits:
     let part = quotas.get_quota(query).await.unwrap().into_inner();
     let room = holdfast_proto::limits::MESSAGE_BYTES_MAX - prost::Message::encoded_len(&part);
     assert!(room < 100_000, "lines are left out although {room} bytes are free");
-    let rest = plain.quota_page("acme", None, &part.next).await.unwrap();
+    let rest = plain.quota_page("acme", None, &Default::default(), &part.next).await.unwrap();
     let sent: std::collections::HashSet<_> =
         part.lines.iter().map(|line| (&line.limit_id, &line.model)).collect();
     assert!(!rest.lines.iter().any(|line| sent.contains(&(&line.limit_id, &line.model))));

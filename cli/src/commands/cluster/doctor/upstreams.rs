@@ -56,7 +56,7 @@ async fn read(client: &Client) -> Result<FullBalances, CallError> {
     let is_quota = |line: &v1::QuotaLine| {
         plan.limits.iter().any(|limit| limit.id.as_str() == line.limit_id && limit.is_upstream_limit())
     };
-    let quota = client.quota_global().await?;
+    let quota = client.quota_global(&Default::default()).await?;
     let mut full =
         FullBalances { at_ms: quota.at_ms, has_prices: plan.prices.is_some(), ..FullBalances::default() };
     // A balance with labels is that of a group.

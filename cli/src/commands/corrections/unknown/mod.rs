@@ -68,7 +68,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     match command {
         Command::List { tenant } => list(settings, tenant.as_deref()).await,
         Command::Report { id, operation } => {
-            let report = holdfast_client::Command::ReportUnknown(ReportUnknown { id, operation });
+            let report = holdfast_client::Command::ReportUnknown(ReportUnknown::new(id, operation));
             reservation::submit(settings, &calls::client(settings)?, &format!("unknown report {id}"), report)
                 .await
         }

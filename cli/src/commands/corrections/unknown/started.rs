@@ -72,7 +72,7 @@ async fn report_unless_adoptable(client: Client, tenant: String, receipt: Receip
     if client.entry(work).await?.is_some() {
         return Ok(());
     }
-    match client.submit(Command::ReportUnknown(ReportUnknown { id, operation })).await {
+    match client.submit(Command::ReportUnknown(ReportUnknown::new(id, operation))).await {
         Err(error) if !has_ended(&error) => Err(error),
         _ => Ok(()),
     }

@@ -155,11 +155,11 @@ fn nothing_to_unset(whose: &str, subject: &LineageId, money: &Money) -> String {
 /// The balance of a subject. `None`: the subject stands for many balances, or the ledger shows none for it.
 pub async fn balance(client: &Client, plan: Option<&Plan>, subject: &LineageId) -> Option<v1::QuotaLine> {
     let limit = plan?.limit(&subject.limit).filter(|limit| choices::has_exact_scope(limit, subject))?;
-    let client = client.with_labels(subject.labels());
+    let labels = subject.labels();
     let wire = v1::LimitSubject::from(subject);
     let quota = match limit.scope.level {
-        Level::Global => client.quota_global().await,
-        Level::Tenant | Level::User => client.quota(wire.tenant(), wire.user.as_deref()).await,
+        Level::Global => client.quota_global(&labels).await,
+        Level::Tenant | Level::User => client.quota_with(wire.tenant(), wire.user.as_deref(), &labels).await,
     };
     quota.ok()?.lines.into_iter().find(|row| {
         (&row.limit_id, &row.route, &row.model, &row.region, &row.labels)

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::used_keys::UsedKeys;
+use crate::Client;
 use crate::admission::engine::journal::{Entry, Journal, JournalError, JournalMigration};
 use crate::admission::engine::link::ledger_breaker::LedgerBreaker;
 use crate::admission::engine::link::members::Members;
@@ -23,7 +24,6 @@ use crate::admission::engine::reports::runs::Runs;
 use crate::admission::engine::reports::traffic::{self, Traffic};
 use crate::admission::engine::settings::AdmissionSettings;
 use crate::admission::engine::shards::{ShardJournal, Shards};
-use crate::{Client, usage, v1};
 
 /// A gateway's connection to the ledger, and the components that count usage while the ledger does not answer.
 pub struct Accounting {
@@ -96,13 +96,10 @@ impl Accounting {
             Arc::clone(&breaker),
             Arc::clone(&metrics),
         );
-        // The default details for the usage record. They are used if nothing else is known about an operation, for
-        // example because it was running when the gateway was killed.
-        let default_details = v1::UsageDetails { gateway: settings.name.clone(), ..Default::default() };
         let operations = Operations::new(
             Arc::clone(&journal),
             recovered,
-            &client.with_details(usage::details(default_details)),
+            &client,
             settings,
             Arc::clone(&reports),
             tasks.clone(),

@@ -17,7 +17,7 @@ use crate::admission::engine::policy::Policy;
 use crate::admission::engine::tools::spans;
 use crate::reserve::keys::Repetition;
 use crate::reserve::keys::reserve_once;
-use crate::{CallError, Client, ErrorReason, Failure, Request, Reservation};
+use crate::{CallError, ErrorReason, Failure, Request, Reservation};
 
 impl Admission {
     pub(super) async fn ask_ledger(&self, candidate: &Candidate<'_>) -> Result<Backing, Refusal> {
@@ -87,8 +87,9 @@ impl Admission {
     ) -> Result<Reservation, Refusal> {
         let _permit = self.breaker.enter(Some(&candidate.request.tenant))?;
         let began = Instant::now();
-        let request = key.into_iter().fold(candidate.request.clone().into(), Request::idempotency_key);
-        let outcome = self.client_for(candidate, deadline).reserve(request).await;
+        let mut request = key.into_iter().fold(candidate.request.clone().into(), Request::idempotency_key);
+        request.options = candidate.options.reserve.cloned();
+        let outcome = self.client.with_deadline(deadline).reserve(request).await;
         // The ledger may have made the reservation although no answer came, so release it in the background.
         if let Err(CallError::Unknown(unknown)) = &outcome
             && let Some(id) = unknown.id()
@@ -108,24 +109,10 @@ impl Admission {
     ) -> Result<Backing, Refusal> {
         let _permit = self.breaker.enter(Some(&candidate.request.tenant))?;
         let began = Instant::now();
-        let client = caller
-            .client
-            .with_quotas()
-            .with_deadline(deadline)
-            .with_reserve_options(candidate.options.reserve.cloned());
-        let reserve = Reserve {
-            id: caller.id,
-            attempt: 0,
-            request: candidate.request.clone(),
-            request_digest: [0; 32],
-            key: caller.key.cloned(),
-        };
+        let client = caller.client.with_quotas().with_deadline(deadline);
+        let reserve = Reserve { key: caller.key.cloned(), ..candidate.to_reserve(caller.id) };
         let outcome = client.reserve_by_id(reserve, caller.operation).await;
         Ok(Backing::CallerOwned(Box::new(self.record_reserve_outcome(candidate, outcome, began)?)))
-    }
-
-    pub(super) fn client_for(&self, candidate: &Candidate<'_>, deadline: Duration) -> Client {
-        self.client.with_deadline(deadline).with_reserve_options(candidate.options.reserve.cloned())
     }
 
     /// Records the outcome of one reserve in the metrics and the circuit breaker, and converts an error to a `Refusal`.
@@ -169,6 +156,13 @@ impl Admission {
             route = request.route.as_str(),
             "refused: {no}"
         );
+    }
+}
+
+impl Candidate<'_> {
+    /// The node computes the digest.
+    pub(super) fn to_reserve(&self, id: crate::ReservationId) -> Reserve {
+        Reserve { options: self.options.reserve.cloned(), ..Reserve::new(id, [0; 32], self.request.clone()) }
     }
 }
 

@@ -94,10 +94,10 @@ impl Admission {
         // Write the operation to the journal first. Give up if the write is too slow, or if it fails.
         let mut operation = timeout(journal_timeout, self.operations.announce(&self.name)).await.ok()??;
         let (id, name) = operation.ids();
-        let client = self.client_for(candidate, deadline.saturating_sub(began.elapsed()));
+        let client = self.client.with_deadline(deadline.saturating_sub(began.elapsed()));
         // Set before the call, because this future may be dropped while it waits for the answer.
         operation.may_be_held = true;
-        let outcome = client.reserve_started_brief(id, request.clone(), name).await;
+        let outcome = client.reserve_started_brief(candidate.to_reserve(id), name).await;
         operation.may_be_held = matches!(outcome, Ok(_) | Err(CallError::Unknown(_)));
         // Write the journal entry for the next request only after the answer. The gateway may share its disk with a
         // node, whose write it would otherwise delay.

@@ -115,16 +115,20 @@ impl Operations {
         details: &Details,
         corrects: bool,
     ) -> SharedEnd {
-        let client = self.client_with_details(details);
         let submit_until_decided = async |command: Command| loop {
-            match client.submit(command.clone()).await.map_err(CallError::without_access) {
+            match self
+                .client
+                .submit(self.complete(command.clone(), details, None))
+                .await
+                .map_err(CallError::without_access)
+            {
                 Err(CallError::Unavailable(_) | CallError::Unknown(_)) => {
                     tokio::time::sleep(RECONCILE_INTERVAL).await;
                 }
                 decided => break decided,
             }
         };
-        let settle = Settle { id, operation: operation.clone(), actual, estimated };
+        let settle = Settle { estimated, ..Settle::new(id, operation.clone(), actual) };
         match submit_until_decided(Command::Settle(settle)).await {
             // The reservation ended at the revision of this answer, so this settlement was the first.
             Ok(Decided { done: Done::Receipt(receipt), revision, .. })
@@ -136,7 +140,7 @@ impl Operations {
             Err(error) if error.reason() == Some(ErrorReason::Conflict) => {
                 if corrects
                     && let Err(error) =
-                        submit_until_decided(Command::Correct(Correct { id, operation, actual })).await
+                        submit_until_decided(Command::Correct(Correct::new(id, operation, actual))).await
                 {
                     tracing::warn!(%id, %error, "the ledger keeps another end of this operation");
                 }

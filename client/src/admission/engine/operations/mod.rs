@@ -99,6 +99,7 @@ pub struct Operations {
     starts: Client,
     /// For all other calls.
     client: Client,
+    default_details: Details,
     journal: OperationRecords,
     left: Arc<UnattendedOperations>,
     /// The number of tasks that end announced operations which did not run.
@@ -157,6 +158,10 @@ impl Operations {
         let left = records::recover_operations(entries);
         metrics.journal_operations.set(left.len() as i64);
         Arc::new(Operations {
+            default_details: crate::usage::details(crate::v1::UsageDetails {
+                gateway: settings.name.clone(),
+                ..Default::default()
+            }),
             starts: client
                 .with_deadline(Duration::from_millis(settings.breaker.deadline_ms))
                 .with_fast_failure(),
@@ -231,7 +236,7 @@ impl Operations {
 
     /// Renews the usage deadline of a running operation.
     pub async fn renew_now(&self, id: ReservationId, deadline_ms: u64) {
-        let renew = Command::Renew(Renew { id, extend_ms: deadline_ms });
+        let renew = Command::Renew(Renew::new(id, deadline_ms));
         if let Err(error) = self.client.submit_brief(renew).await {
             tracing::warn!(%id, %error, "a running operation could not be renewed");
         }
@@ -246,7 +251,8 @@ impl Operations {
     ) -> bool {
         let id = running.id();
         let Ok(operation) = running.name().parse() else { return false };
-        let lowered = self.starts.lower_hold(&LowerHold { id, operation, amounts, on_budgets }).await;
+        let lowered =
+            self.starts.lower_hold(&LowerHold { id, operation, amounts, on_budgets, caller: None }).await;
         lowered.inspect_err(|error| tracing::debug!(%id, %error, "a hold could not be lowered")).is_ok()
     }
 
@@ -255,15 +261,18 @@ impl Operations {
         JournalEntry { id, record, is_over: false, left: Arc::clone(&self.left) }
     }
 
-    /// The client for the end of an operation. Without details, its calls have only the gateway's name.
-    fn client_with_details(&self, details: &Details) -> Client {
-        if details.is_empty() { self.client.clone() } else { self.client.with_details(details.clone()) }
+    /// The details for the end of an operation. If nothing is known, as after the gateway was killed, they have only its name.
+    fn details_or_default(&self, details: &Details) -> Details {
+        if details.is_empty() { &self.default_details } else { details }.clone()
     }
 
-    /// The client that settles an operation as its record says.
-    fn client_for_record(&self, record: &Record) -> Client {
-        let client = self.client_with_details(&record.details);
-        if record.rate_tokens.is_some() { client.with_rate_tokens(record.rate_tokens) } else { client }
+    /// Adds to a settlement or a correction what is known beside its usage.
+    fn complete(&self, mut command: Command, details: &Details, rate_tokens: Option<u64>) -> Command {
+        command.set_details(self.details_or_default(details));
+        if let Command::Settle(settle) = &mut command {
+            settle.rate_tokens = rate_tokens;
+        }
+        command
     }
 
     /// Executes the steps of the `Operation` state machine that write to the journal or call the ledger. Returns the
@@ -286,7 +295,8 @@ impl Operations {
                     entry.record.ended = Some(StoredEnd::from(end));
                     let written = self.journal.begin_put(entry.id, &entry.record).await;
                     // The disk is usually faster than the ledger. In this order, the task wakes only once.
-                    let mut answer = self.client_for_record(&entry.record).submit_brief(*settle).await;
+                    let settle = self.complete(*settle, &entry.record.details, entry.record.rate_tokens);
+                    let mut answer = self.client.submit_brief(settle).await;
                     written?.wait().await?;
                     if let Ok(brief) = &mut answer {
                         quota = std::mem::take(&mut brief.quota);

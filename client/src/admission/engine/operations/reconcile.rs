@@ -106,18 +106,19 @@ impl Operations {
             record.ended = Some(OperationEnd::used(used).into());
         }
         if record.ended.is_none() && record.background.is_none() {
-            record.details = mark_lost(&self.client_for_record(record).details);
+            record.details = mark_lost(&self.details_or_default(&record.details));
         }
         let ended = record.ended.map(Into::into);
         let mut reconcile = Reconcile::new(id, operation, ended, self.receipts.comes_late());
         let mut step = reconcile.begin();
-        let mut client = self.client_for_record(record);
+        let mut details = record.details.clone();
         let mut ledger_lacks_start = false;
         loop {
             step = match step {
                 ReconcileStep::Submit(command) => {
                     let is_settlement = matches!(*command, Command::Settle(_));
-                    let answer = client.submit(*command).await;
+                    let answer =
+                        self.client.submit(self.complete(*command, &details, record.rate_tokens)).await;
                     if is_settlement {
                         ledger_lacks_start = answer.as_ref().is_err_and(has_no_start);
                     }
@@ -126,7 +127,7 @@ impl Operations {
                 ReconcileStep::AskReceipt => {
                     // The stored tokens and prices describe the estimate, so they must not be booked with the receipt.
                     record.rate_tokens = None;
-                    client = self.client_with_details(&strip_tokens_and_prices(&record.details));
+                    details = strip_tokens_and_prices(&record.details);
                     reconcile.on_receipt(self.receipts.receipt(&record.operation).await)
                 }
                 ReconcileStep::Write(ended) => {

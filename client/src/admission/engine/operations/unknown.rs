@@ -19,7 +19,7 @@ impl Operations {
         running.entry.record.details = details;
         running.entry.record.waits_for_receipt = true;
         let Ok(operation) = running.name().parse::<OperationId>() else { return };
-        let report = Command::ReportUnknown(ReportUnknown { id: running.id(), operation });
+        let report = Command::ReportUnknown(ReportUnknown::new(running.id(), operation));
         // If this fails, the ledger still marks the usage as unknown when the usage deadline passes.
         drop(timeout(SETTLE_TIMEOUT, self.client.submit_brief(report)).await);
     }

@@ -217,7 +217,7 @@ mod tests {
     fn a_freeze_of_the_caller_hides_no_freeze_of_a_model() {
         let plan = "schema: admissionBudget.v1\nroutes: [{ name: chat }]\nlimits: {}\n";
         let policy = Policy::from_plan_text(plan);
-        let request = crate::Request::new("acme", "chat").check(&Default::default()).unwrap();
+        let request = crate::Request::new("acme", "chat").check().unwrap();
         let of_caller = FreezeScope::of_route(request.tenant.clone(), None, "chat".parse().unwrap());
         let of_model = FreezeScope { model: Some("small".parse().unwrap()), ..of_caller.clone() };
         let scopes = vec![(of_caller, Labels::default()), (of_model, Labels::default())];

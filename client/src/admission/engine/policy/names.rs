@@ -144,7 +144,7 @@ limits:
 
     fn request(model: &str) -> Request {
         let stated = crate::Request::new("acme", "chat").model(model);
-        stated.check(&Default::default()).unwrap()
+        stated.check().unwrap()
     }
 
     fn texts(names: &OtherNames) -> Vec<&str> {

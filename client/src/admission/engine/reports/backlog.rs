@@ -183,20 +183,20 @@ impl BacklogItem for UsageReport {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let report = v1::ReportRequest::from(&self.report);
-        let details = self.details.as_bytes().to_vec();
+        let report = v1::ReportRequest { details: None, ..(&self.report).into() };
+        let details = self.report.details.as_bytes().to_vec();
         StoredReport { report: Some(report), origin: self.origin as u32, details }.encode_to_vec()
     }
 
     fn decode(value: &[u8]) -> Result<UsageReport, String> {
         let stored = StoredReport::decode(value).map_err(|error| error.to_string())?;
         let wire = stored.report.ok_or("it has no report")?;
-        let report = Report::try_from(&wire).map_err(|error| error.to_string())?;
+        let mut report = Report::try_from(&wire).map_err(|error| error.to_string())?;
         let origins = [Origin::Envoy, Origin::Caller, Origin::MeasuredOverrun, Origin::CallerOverrun];
         let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin);
         // The usage must be booked, also without its details.
-        let details = read_details(&stored.details).unwrap_or(Details::NONE);
-        Ok(UsageReport { report, origin: origin.ok_or("its origin is unknown")?, details })
+        report.details = read_details(&stored.details).unwrap_or(Details::NONE);
+        Ok(UsageReport { report, origin: origin.ok_or("its origin is unknown")? })
     }
 }
 
@@ -224,11 +224,7 @@ mod tests {
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         };
-        UsageReport {
-            report: Report { id: ReservationId(1), request, key: None },
-            origin: Origin::Envoy,
-            details: Details::NONE,
-        }
+        UsageReport { report: Report::new(ReservationId(1), request), origin: Origin::Envoy }
     }
 
     fn start(dir: &Path) -> Backlog {
@@ -277,7 +273,8 @@ mod tests {
         with_names.report.request.other_names = OtherNames::new(["b", "c"]).unwrap();
         assert_eq!(UsageReport::decode(&UsageReport::encode(&with_names)), Ok(with_names));
 
-        let detailed = UsageReport { details: read_details(b"\x0a\x01a").unwrap(), ..usage("a") };
+        let mut detailed = usage("a");
+        detailed.report.details = read_details(b"\x0a\x01a").unwrap();
         assert_eq!(UsageReport::encode(&detailed), [&wanted[..], b"\x1a\x03\x0a\x01a"].concat());
         assert_eq!(UsageReport::decode(&UsageReport::encode(&detailed)), Ok(detailed));
     }

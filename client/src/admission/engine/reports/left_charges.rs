@@ -67,6 +67,7 @@ impl Reports {
                     what,
                     actor: ActorName::new(actor)?,
                     reason: reason.to_owned(),
+                    labels: Default::default(),
                 };
                 match self.client.adjust(&adjust).await.map_err(CallError::without_access) {
                     Ok(_) => return Ok(()),

@@ -68,18 +68,16 @@ pub enum Origin {
 pub struct UsageReport {
     pub report: Report,
     pub origin: Origin,
-    pub details: Details,
 }
 
 impl UsageReport {
     /// The handle that sends this report.
     fn sender(&self, client: &Client) -> Client {
-        let UsageReport { report, origin, details } = self;
-        let client = match origin {
+        let UsageReport { report, origin } = self;
+        match origin {
             Origin::Envoy | Origin::MeasuredOverrun => client.as_gateway(),
             Origin::Caller | Origin::CallerOverrun => client.for_caller(&report.request.tenant),
-        };
-        client.with_details(details.clone())
+        }
     }
 }
 
@@ -153,7 +151,7 @@ impl Reports {
         details: Details,
     ) -> UsageReport {
         let request = Request { minimum: Amounts::NONE, hold_ttl_ms: None, ..request };
-        UsageReport { report: Report { id: self.new_id(), request, key }, origin, details }
+        UsageReport { report: Report { key, details, ..Report::new(self.new_id(), request) }, origin }
     }
 
     /// A report of what a request holds, as text for [`Reports::book_lost`].

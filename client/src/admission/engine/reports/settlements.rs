@@ -131,7 +131,7 @@ impl Settlement {
     /// The end of a hold of Envoy, with the usage of this report.
     pub fn from_envoy_report(id: ReservationId, usage: UsageReport) -> Settlement {
         let request = &usage.report.request;
-        let details = usage.details.clone();
+        let details = usage.report.details.clone();
         let tenant = request.tenant.clone();
         let user = request.user.clone();
         let mut actual = request.amounts;
@@ -268,10 +268,10 @@ mod tests {
         assert_eq!(settlement.encode(), golden);
         assert_eq!(Settlement::decode(golden), Ok(settlement.clone()));
 
-        let request = crate::Request::new("t", "r").tokens(9).check(&Default::default()).unwrap();
-        let report = holdfast_proto::ledger::command::Report { id: ReservationId(1), request, key: None };
+        let request = crate::Request::new("t", "r").tokens(9).check().unwrap();
+        let report = holdfast_proto::ledger::command::Report::new(ReservationId(1), request);
         let origin = super::super::Origin::CallerOverrun;
-        let original = UsageReport { report, origin, details: Details::NONE };
+        let original = UsageReport { report, origin };
         let inner = original.encode();
         let longer = [&golden[..], &[0x4a, inner.len() as u8], &inner, b"\x50\x01"].concat();
         let settlement = Settlement { original: Some(Box::new(original)), is_tentative: true, ..settlement };

@@ -36,7 +36,7 @@ impl Reports {
     /// Starts a reservation as a hold of Envoy.
     pub async fn start_hold(&self, id: ReservationId) {
         let Some(operation) = envoy_operation() else { return };
-        if let Err(error) = self.client.submit_brief(Command::Start(Start { id, operation })).await
+        if let Err(error) = self.client.submit_brief(Command::Start(Start::new(id, operation))).await
             && let Some(holds) = self.log_throttle.note_problem("start")
         {
             tracing::warn!(holds, %id, %error, "a hold of Envoy may not have started, and may expire while its request runs");
@@ -154,8 +154,9 @@ impl Reports {
         }
         let mut details = details.clone();
         let unheld = Unheld::split_off(*id, &receipt.reserved, &mut actual, &mut details);
-        let settle = Command::Settle(Settle { id: *id, operation, actual, estimated: *estimated });
-        client.with_details(details).submit(settle).await?;
+        let settle =
+            Command::Settle(Settle { estimated: *estimated, details, ..Settle::new(*id, operation, actual) });
+        client.submit(settle).await?;
         let original = settlement.original.as_deref().or(report.as_deref());
         // After a conflict, the usage of an earlier settlement or of a correction counts.
         if let Some(unheld) = unheld

@@ -81,7 +81,7 @@ async fn move_to_ledger(
     let id = reservation.id();
     let request = reservation.request().clone();
     let original = Arc::new(request.clone());
-    let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key: None };
+    let reserve = Reserve { attempt: 0, ..Reserve::new(id, [0; 32], request) };
     let receipt = match client.reserve_by_id(reserve, reservation.operation()).await {
         Ok(Decided { done: Done::Receipt(receipt), .. }) => receipt,
         Ok(_) => return Ok(()),
@@ -93,7 +93,7 @@ async fn move_to_ledger(
     let left_ms = reservation.expires_at_ms().saturating_sub(client.ledger_ms());
     if receipt.expires_at_ms < reservation.expires_at_ms() && left_ms > 0 {
         // The caller has asked for more time than usual. If this renewal fails, only the caller's own renewals extend the time.
-        if let Err(error) = client.submit(Command::Renew(Renew { id, extend_ms: left_ms })).await {
+        if let Err(error) = client.submit(Command::Renew(Renew::new(id, left_ms))).await {
             tracing::debug!(%id, %error, "a reservation that has moved to the ledger was not renewed");
         }
     }
@@ -121,9 +121,9 @@ async fn close_in_ledger(client: &Client, reservation: &ShardReservation) -> Res
     let end = match in_ledger.and_then(|in_ledger| in_ledger.operation.clone()) {
         Some(operation) => {
             let OperationEnd { actual, estimated } = OperationEnd::unused();
-            Command::Settle(Settle { id, operation, actual, estimated })
+            Command::Settle(Settle { estimated, ..Settle::new(id, operation, actual) })
         }
-        None => Command::Release(Release { id }),
+        None => Command::Release(Release::new(id)),
     };
     match client.submit(end).await {
         // A delayed reserve has started it meanwhile, so the next attempt settles it.

@@ -145,7 +145,7 @@ impl Tally {
         // No world uses this id.
         let id = ReservationId::from_parts(self.clock_ms, 0);
         let request_digest = request.digest();
-        let reserve = Reserve { id, attempt: 1, key: None, request, request_digest };
+        let reserve = Reserve::new(id, request_digest, request);
         let rejection = book.preview(&reserve, self.clock_ms)?.rejection()?.clone();
         let is_named = |(index, _): &(_, Reason)| self.lineages.at(*index).limit == rejection.limit.as_str();
         let has_reason = match self.decide(&reserve, subject, Lane::Enforced, reserve.request.amounts_asked())

@@ -192,7 +192,12 @@ impl PeopleService {
         let mut changed = false;
         for tenant in tenants.iter().filter_map(|tenant| tenant.parse::<TenantId>().ok()) {
             let scope = FreezeScope::of_person(tenant, user.clone());
-            let freeze = Freeze { scope, actor: actor.clone(), reason: PERSON_REASON.to_owned() };
+            let freeze = Freeze {
+                scope,
+                actor: actor.clone(),
+                reason: PERSON_REASON.to_owned(),
+                labels: Default::default(),
+            };
             changed |= self.cx.change_freeze(Command::Freeze(freeze), at).await?.0;
         }
         Ok(changed)
@@ -205,6 +210,7 @@ impl PeopleService {
                 scope: scope.clone(),
                 actor: actor.clone(),
                 reason: "the person is unfrozen".to_owned(),
+                labels: Default::default(),
             };
             self.cx.propose_one(Command::Unfreeze(lift), at).await?;
         }
@@ -279,7 +285,7 @@ impl Context {
         let parts = self.replica().read(|book| book.split_by_route(&command));
         let mut outcome = (false, 0);
         for part in parts.unwrap_or_else(|| vec![command]) {
-            let (changed, revision) = if matches!(part.plain(), Command::Freeze(_)) {
+            let (changed, revision) = if matches!(part, Command::Freeze(_)) {
                 let (answer, revision) = self.propose_freeze(part, at).await?;
                 (encode_frozen(&answer, revision)?.changed, revision)
             } else {

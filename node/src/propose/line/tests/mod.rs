@@ -170,15 +170,12 @@ impl Leader {
         }
         self.ids += 1;
         let reserve = Reserve {
-            id: ReservationId::from_parts(self.now_ms, self.ids),
-            attempt: 1,
-            request_digest: request.digest(),
-            request,
             key: caller.key.map(|key| key.parse().unwrap()),
+            ..Reserve::new(ReservationId::from_parts(self.now_ms, self.ids), request.digest(), request)
         };
         let is_by_gateway = caller.rate_tokens.is_some() || caller.kind != ReserveKind::OfProgram;
         let sender = is_by_gateway.then_some(Sender::Gateway);
-        Command::Reserve(reserve).with_options(options.into_shared()).sent_by(sender.as_ref())
+        Command::Reserve(Reserve { options: options.into_shared(), ..reserve }).sent_by(sender.as_ref())
     }
 
     fn ask(&mut self, caller: &mut Caller) -> Answer {
@@ -198,12 +195,13 @@ impl Leader {
 
     /// Starts a reservation, and settles it twice. With `rate_tokens`, the usage is that number and not `tokens`.
     fn settle(&mut self, caller: &Caller, id: ReservationId, used: u64) {
-        self.apply(&Command::Start(Start { id, operation: "op".parse().unwrap() }));
+        self.apply(&Command::Start(Start::new(id, "op".parse().unwrap())));
         let tokens = if caller.rate_tokens.is_some() { caller.tokens } else { used };
         let actual = Amounts::NONE.with(Unit::Tokens, tokens);
-        let settle =
-            Command::Settle(Settle { id, operation: "op".parse().unwrap(), actual, estimated: false })
-                .with_options(ReserveOptions::for_settlement(caller.rate_tokens.and(Some(used))));
+        let settle = Command::Settle(Settle {
+            rate_tokens: caller.rate_tokens.and(Some(used)),
+            ..Settle::new(id, "op".parse().unwrap(), actual)
+        });
         for _ in 0..2 {
             assert_matches!(self.apply(&settle), Answer::Reservation(_));
         }
@@ -230,7 +228,7 @@ impl Leader {
     }
 
     fn release(&mut self, id: ReservationId) {
-        expect_id(self.apply(&Command::Release(Release { id })));
+        expect_id(self.apply(&Command::Release(Release::new(id))));
     }
 
     /// Reserves the caller's tokens, and uses them all.
@@ -249,7 +247,12 @@ impl Leader {
             region: None,
             kind: Default::default(),
         };
-        let freeze = Freeze { scope, actor: "ops".parse().unwrap(), reason: "abuse".to_owned() };
+        let freeze = Freeze {
+            scope,
+            actor: "ops".parse().unwrap(),
+            reason: "abuse".to_owned(),
+            labels: Default::default(),
+        };
         let answer = self.apply(&Command::Freeze(freeze));
         assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}");
     }

@@ -163,8 +163,8 @@ fn a_waiter_keeps_its_place_while_it_tries_a_quota_without_wait_max() {
 
 #[test]
 fn an_amount_returns_at_once_if_the_request_starts_or_ends_without_its_attempt() {
-    let start = |id| Command::Start(Start { id, operation: "op".parse().unwrap() });
-    let release = |id| Command::Release(Release { id });
+    let start = |id| Command::Start(Start::new(id, "op".parse().unwrap()));
+    let release = |id| Command::Release(Release::new(id));
     for go_on in [start, release] {
         let mut leader = Leader::new(QUOTAS);
         let id = expect_id(leader.ask_for(&mut caller("acme", 600, 60_000), "east"));

@@ -11,7 +11,7 @@ const TENANTS: [&str; 3] = ["acme", "gold", "prod"];
 impl Leader {
     fn would_stop(&mut self, caller: &Caller) -> bool {
         let command = self.command(caller);
-        let Command::Reserve(reserve) = command.plain() else { unreachable!() };
+        let Command::Reserve(reserve) = &command else { unreachable!() };
         let demand = self.book.demand(&command, self.now_ms).unwrap();
         let balance = &demand.balances[0];
         balance.is_short || self.lines.would_hold_back(&reserve.request, &demand, balance, self.now_ms)

@@ -40,7 +40,7 @@ impl Leader {
         {
             self.now_ms = now_ms;
             if let Some(id) = running {
-                self.apply(&Command::Release(Release { id }));
+                self.apply(&Command::Release(Release::new(id)));
             }
             match self.ask(&mut callers[at]) {
                 Answer::Reservation(receipt) => {
@@ -189,7 +189,7 @@ fn a_tenant_that_lets_its_calls_lapse_gets_no_more_turns_than_others() {
         leader.lines.refuse(&leader.book, &command, leader.now_ms);
         leader.now_ms += 100;
         if let Some(id) = running.take() {
-            leader.apply(&Command::Release(Release { id }));
+            leader.apply(&Command::Release(Release::new(id)));
         }
     }
     assert!(served >= 8, "{served}");

@@ -319,7 +319,7 @@ prices: { models: { gpt-5: { input: 1 EUR, output: 1 EUR } } }";
 fn a_list_of_allowed_models_takes_snapshots_but_no_other_provider() {
     let plan = "schema: admissionBudget.v1\nroutes: [{ name: all }]\nlimits: {}
 allowed_models: { few: { match: { tenant: acme }, models: [llama3, gpt-4o] } }";
-    let request = crate::Request::new("acme", "chat").check(&Default::default()).unwrap();
+    let request = crate::Request::new("acme", "chat").check().unwrap();
     let policy = Arc::new(Policy::for_plan(Arc::new(Plan::parse(plan).unwrap()), 1));
     let is_allowed = |policy: &Policy, model: &str| {
         policy.allowed_models(&request).find_refusing_list(model, model).is_none()
