@@ -162,9 +162,10 @@ fn a_balance_refuses_if_all_that_its_limit_matches_is_frozen() {
             "  {id}: {{ scope: tenant, match: {matches}, unit: requests, period: {{ limit: 9, every: year }} }}\n"
         )
     };
-    let limits = [("a", "{ model: large }"), ("b", "{ model: 'large*' }"), ("c", "{ route: 'ch*' }")];
+    let limits = [("a", "{ model: large }"), ("b", "{ model: 'large*' }"), ("c", "{ route: chat }")];
     let plan = super::plan_with(&limits.map(|(id, matches)| limit(id, matches)).concat());
-    let company = Company::start(&plan.replace("routes:\n", "routes:\n  - { name: new }\n"));
+    let company =
+        Company::start(&plan.replace("prices:\n", "  - { name: rest, match: { route: '*' } }\nprices:\n"));
     for (freeze, expected) in [("'*' --model large", vec!["a"]), ("chat", vec!["a", "c"])] {
         company.run(&format!("route freeze {freeze} --tenant lab --reason r"));
         let quota = company.json("quota lab");

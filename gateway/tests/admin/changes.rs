@@ -222,6 +222,9 @@ async fn a_write_with_an_idempotency_key_counts_once() {
         with(200, &post(&path, "re_1", &json!({"amounts": {"micros": 200}, "reason": "goodwill"})).await);
         assert_eq!(read_balance().await["used"], 500);
     }
+    let too_much = json!({"amounts": {"micros": 501}, "reason": "goodwill"});
+    assert_eq!(with(422, &post(&path, "re_1", &too_much).await)["code"], "idempotency_key_reused");
+    assert!(with(409, &post(&path, "re_2", &too_much).await).to_string().contains("has only"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -192,7 +192,10 @@ async fn a_refund_includes_the_units_that_were_not_held() {
     let id = new_id(&world);
     let body = json!({"route": "chat", "amounts": {"micros": 70}, "start": {}});
     with(200, &reserve(&gateway, "acme/ada", id, body).await);
-    with(200, &post(&gateway, "acme/ada", id, "settle", json!({"used": {"tokens": 500}})).await);
+    with(
+        200,
+        &post(&gateway, "acme/ada", id, "settle", json!({"used": {"tokens": 500}, "estimated": true})).await,
+    );
     let refund = async |act: ReservationId, tokens, micros| {
         let mut amounts = Amounts::NONE;
         amounts.set(Unit::Tokens, tokens);
@@ -212,7 +215,12 @@ async fn a_refund_includes_the_units_that_were_not_held() {
         Some((returned, left, world.used("acme", "tokens").await))
     };
     let new = || new_id(&world);
-    assert_eq!(refund(new(), Some(100), None).await, Some(((Some(100), None), (Some(400), Some(70)), 400)));
+    let first = new();
+    assert_eq!(refund(first, Some(100), None).await, Some(((Some(100), None), (Some(400), Some(70)), 400)));
+    // Neither a correction nor a reused id changes the booking that the first refund has left alone.
+    with(409, &post(&gateway, "acme/ada", id, "correct", json!({"used": {"micros": 0}})).await);
+    assert_eq!(refund(first, None, None).await, None);
+    assert_eq!(refund(first, None, Some(1)).await, None);
     // Too much of one unit refunds nothing of the other.
     assert_eq!(refund(new(), Some(401), Some(1)).await, None);
     assert_eq!(refund(new(), Some(1), Some(71)).await, None);

@@ -60,8 +60,10 @@ impl Book {
     /// Why the ledger would refuse a reversal now.
     pub fn find_reversal_refusal(&self, reverse: &Reverse) -> Option<Refusal> {
         let parts = self.reversals.get(&reverse.booking.id).map_or(&[][..], |known| &known.parts);
-        let is_new = parts.iter().all(|known| known.id != reverse.id);
-        self.compute_next_reversal(reverse, parts).err().filter(|_| is_new)
+        match parts.iter().find(|known| known.id == reverse.id) {
+            Some(known) => (known.asked != reverse.amounts).then_some(Refusal::AdjustmentConflict),
+            None => self.compute_next_reversal(reverse, parts).err(),
+        }
     }
 
     fn has_own_dispute(&self, booking: &Recorded) -> bool {

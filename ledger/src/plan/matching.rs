@@ -50,6 +50,16 @@ impl Match {
         parts_overlap(&self.route, &other.route) && parts_overlap(&self.region, &other.region)
     }
 
+    /// True only if every request that fits `other` fits this match too.
+    pub(crate) fn contains(&self, other: &Match) -> bool {
+        [(&self.route, &other.route), (&self.model, &other.model), (&self.region, &other.region)]
+            .into_iter()
+            .all(|(wide, narrow)| {
+                let is_contained = |pattern: &String| wide.iter().any(|wide| pattern_contains(wide, pattern));
+                wide.is_empty() || (!narrow.is_empty() && narrow.iter().all(is_contained))
+            })
+    }
+
     /// Whether some request with this route can match.
     pub(super) fn takes_route(&self, route: &str) -> bool {
         part_matches(&self.route, Some(route))
@@ -66,12 +76,13 @@ pub(super) fn part_matches(patterns: &[String], value: Option<&str>) -> bool {
 
 /// False if no name fits both parts.
 fn parts_overlap(one: &[String], other: &[String]) -> bool {
-    let contains = |wide: &str, narrow: &str| {
-        wide == narrow || (is_pattern(wide) && narrow.starts_with(wide.trim_end_matches('*')))
-    };
-    one.is_empty()
-        || other.is_empty()
-        || one.iter().any(|a| other.iter().any(|b| contains(a, b) || contains(b, a)))
+    let overlap = |a: &str, b: &str| pattern_contains(a, b) || pattern_contains(b, a);
+    one.is_empty() || other.is_empty() || one.iter().any(|a| other.iter().any(|b| overlap(a, b)))
+}
+
+/// Whether every name that fits `narrow` fits `wide` too.
+fn pattern_contains(wide: &str, narrow: &str) -> bool {
+    wide == narrow || wide.strip_suffix('*').is_some_and(|stem| is_pattern(wide) && narrow.starts_with(stem))
 }
 
 /// The pattern that fits only this name.

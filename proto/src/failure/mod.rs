@@ -118,6 +118,11 @@ impl Failure {
         Failure::new(ErrorReason::Denied, message).with_metadata("run_by", "gateway")
     }
 
+    /// Whether the id of an adjustment or a refund was used before for another one.
+    pub fn is_reused_id(&self) -> bool {
+        self.reason == ErrorReason::Conflict && self.facts.metadata.contains_key("reused")
+    }
+
     /// Whether it is [`Failure::run_by_gateway`]. Unlike other denials, it is a decision of the ledger on the reservation.
     pub fn is_run_by_gateway(&self) -> bool {
         self.reason == ErrorReason::Denied && self.facts.metadata.contains_key("run_by")

@@ -63,6 +63,7 @@ impl From<&Refusal> for Failure {
             Refusal::Destructive { losses } => build_destructive_plan_failure(losses),
             Refusal::AdjustmentConflict => {
                 Failure::new(ErrorReason::Conflict, "the id was used before for another adjustment")
+                    .with_metadata("reused", "id")
             }
             Refusal::Reversal(obstacle) => build_reversal_failure(*obstacle),
             Refusal::EpochClosed { running_start_ms } => {

@@ -225,7 +225,10 @@ pub(super) async fn rotate(call: &Call, body: Rotation) -> Answer<StoredKey> {
         },
     };
     key.expires_at_ms = instant_ms("expires_at", body.expires_at.as_deref())?.or(key.expires_at_ms);
-    issue(call, &key).await
+    let issued = issue(call, &key).await?;
+    let plan = call.plan().await.ok().flatten().map(|(_, plan)| plan);
+    let warning = effects::warn_of_stopped_key(&call.client, plan.as_deref(), &key.id).await;
+    Ok(StoredKey { warning, ..issued })
 }
 
 #[derive(Deserialize, JsonSchema)]

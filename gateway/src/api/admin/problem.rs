@@ -19,7 +19,7 @@ impl Problem {
     /// caller has named no id, so only its idempotency key can be in use.
     pub(super) fn from_repeatable_change(error: CallError, id: impl ToString, is_of_key: bool) -> Problem {
         match error {
-            _ if is_of_key && error.reason() == Some(ErrorReason::Conflict) => {
+            _ if is_of_key && error.failure().is_some_and(holdfast_client::Failure::is_reused_id) => {
                 Problem(ErrorAnswer::key_conflict()).with("reason", ErrorReason::Conflict.as_str())
             }
             CallError::Unknown(_) => Problem::from(error).with("id", id.to_string()),

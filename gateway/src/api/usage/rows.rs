@@ -85,7 +85,7 @@ impl Reader {
 /// Makes a filter that searches for an id. The format of the id decides which column is searched.
 fn make_id_filter(text: &str) -> v1::UsageFilter {
     match text.parse::<ReservationId>() {
-        Ok(id) => is("id", [id.to_string()]),
+        Ok(id) => is("id", holdfast_proto::usage::list_booking_ids(id)),
         Err(_) if text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
             is("trace_id", [text])
         }

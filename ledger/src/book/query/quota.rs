@@ -326,7 +326,10 @@ impl Book {
         let (Some(tenant), Some(published)) = (&key.tenant, self.plan()) else { return false };
         let Some(Limit { matches, .. }) = published.plan.limit(&key.limit) else { return false };
         let own_route = key.route();
-        let routes = published.plan.routes.iter().filter(|route| route.rollout != Rollout::Shadow);
+        // A request takes the first route that fits it.
+        let routes = &published.plan.routes;
+        let last = routes.iter().position(|route| route.matches.contains(matches)).unwrap_or(routes.len());
+        let routes = routes.iter().take(last.plus(1)).filter(|route| route.rollout != Rollout::Shadow);
         let mut routes = routes
             .filter(|route| own_route.as_ref().is_none_or(|own| *own == route.name))
             .filter(|route| route.matches.may_overlap(matches))

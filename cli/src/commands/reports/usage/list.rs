@@ -180,7 +180,7 @@ async fn show_request(
     };
 
     let mut rows = match id.parse::<ReservationId>() {
-        Ok(id) => find(selection.clone(), usage::is("id", [id.to_string()]), most).await?,
+        Ok(id) => find(selection.clone(), usage::is("id", usage::list_booking_ids(id)), most).await?,
         Err(_) => Vec::new(),
     };
     if rows.is_empty() {

@@ -16,6 +16,7 @@ use holdfast_client::usage::is;
 use holdfast_client::{CallError, ErrorReason, ReservationId, v1};
 use holdfast_proto::json::Event;
 use holdfast_proto::usage::RequestRows;
+use holdfast_proto::usage::list_booking_ids;
 
 use super::call::{Call, NO_CURSOR, page};
 use super::problem::{Answer, Problem};
@@ -55,17 +56,14 @@ pub(super) async fn list(call: &Call) -> Answer<UsageRows> {
 
 pub(super) async fn request(call: &Call) -> Answer<RequestRows> {
     let id = call.parse_path_name::<ReservationId>("id")?;
-    Ok(RequestRows::of(&read_request_rows(call, id, &[id.to_string()]).await?))
+    Ok(RequestRows::of(&read_request_rows(call, id).await?))
 }
 
-/// The whole rows of some bookings of a request, oldest first. There is at least one.
-async fn read_request_rows(
-    call: &Call,
-    id: ReservationId,
-    booking_ids: &[String],
-) -> Answer<Vec<v1::UsageRow>> {
+/// The whole rows of a request, oldest first. There is at least one.
+async fn read_request_rows(call: &Call, id: ReservationId) -> Answer<Vec<v1::UsageRow>> {
     let _permit = reader(call).permit()?;
-    let selection = v1::UsageSelection { filters: vec![is("id", booking_ids)], ..Default::default() };
+    let selection =
+        v1::UsageSelection { filters: vec![is("id", list_booking_ids(id))], ..Default::default() };
     let request = v1::ListUsageRequest {
         selection: Some(selection),
         rows_max: REQUEST_ROWS_MAX,

@@ -5,7 +5,7 @@ use holdfast_proto::documents;
 use holdfast_proto::json::{Instant, SubjectNames, UnitAmounts, UnitName};
 use holdfast_proto::ledger::record::Lane;
 use holdfast_proto::ledger::usage::reversal::RecordedLeg;
-use holdfast_proto::usage::{Refundable, list_booking_ids, split_bookings, sum_refundable};
+use holdfast_proto::usage::{Refundable, split_bookings, sum_refundable};
 use holdfast_proto::words::Word;
 
 use super::read_request_rows;
@@ -42,7 +42,7 @@ documents! {
 
 pub(in crate::api::admin) async fn preview(call: &Call) -> Answer<RefundPreview> {
     let id = call.parse_path_name("id")?;
-    let rows = read_request_rows(call, id, &list_booking_ids(id)).await?;
+    let rows = read_request_rows(call, id).await?;
     let Refundable { rest, booked_at_ms, refunded } = sum_refundable(&split_bookings(id, &rows))?
         .ok_or_else(|| Problem::not_found("the rows with this id book no request or report".to_owned()))?;
     let mut budgets = Vec::new();

@@ -121,15 +121,15 @@ fn divide_refund(book: &Book, own: &mut Booking, late: &mut Booking) {
         let other = if late.reverse.booking.cost.get(unit).is_some() { &mut *own } else { &mut *late };
         other.reverse.amounts.set(unit, None);
     }
+    let refusals = [&own, &late].map(|booking| book.find_reversal_refusal(&booking.reverse));
     let has_nothing_left = Some(Refusal::Reversal(Obstacle::Left(Amounts::NONE)));
-    for booking in [&mut *own, &mut *late] {
-        booking.is_included = if asked.is_empty() {
-            book.find_reversal_refusal(&booking.reverse) != has_nothing_left
-        } else {
-            !booking.reverse.amounts.is_empty()
-        };
+    for (booking, refusal) in [&mut *own, &mut *late].into_iter().zip(&refusals) {
+        let has_share =
+            if asked.is_empty() { *refusal != has_nothing_left } else { !booking.reverse.amounts.is_empty() };
+        // An id that has refunded something else from either booking is refused.
+        booking.is_included = has_share || *refusal == Some(Refusal::AdjustmentConflict);
     }
-    let is_late_refused = late.is_included && book.find_reversal_refusal(&late.reverse).is_some();
+    let is_late_refused = late.is_included && refusals[1].is_some();
     own.is_included = !late.is_included || (own.is_included && !is_late_refused);
 }
 
