@@ -53,7 +53,7 @@ fn wallet() -> Wallet {
             lives_ms: u64::MAX,
             per_user_max: allocated,
         };
-        wallet.take(terms, 0).expect("terms that are taken");
+        wallet.take(terms, &Default::default(), 0).expect("terms that are taken");
     }
     wallet
 }

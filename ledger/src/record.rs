@@ -23,12 +23,11 @@ use crate::ids::{
     UserId,
 };
 use crate::member::RetiredMember;
-use crate::plan::OtherNames;
 use crate::plan::{Calendar, Ladder, Level, Limit, Rule};
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::registry::EntryRow;
 use crate::shadow::{ShadowCounts, ShadowDecision};
-use crate::shard::{GatewayRow, Shard, ShardKeyRow, SlotReturn};
+use crate::shard::{GatewayRow, Shard, ShardKeyRow};
 use crate::traffic::{TrafficHour, TrafficReporter};
 use crate::unit::{Amounts, Unit};
 use crate::webhook::WebhookRow;
@@ -92,35 +91,6 @@ pub enum Record {
     Statement(Arc<Statement>),
     /// An event that is still kept.
     Event(Arc<Event>),
-    /// A shard whose slots do not wait for its end. Such shards stand among the other shards.
-    ShardWithSlotReturn(u32, Box<Shard>, SlotReturn),
-    /// A shard whose model has other names. Such shards stand among the other shards.
-    ShardWithOtherNames(u32, Box<Shard>, SlotReturn, OtherNames),
-}
-
-impl Record {
-    /// The record of a shard.
-    pub fn from_shard(row_index: u32, shard: Shard, slot_return: SlotReturn) -> Record {
-        match slot_return {
-            SlotReturn::AtEnd => Record::Shard(row_index, Box::new(shard)),
-            SlotReturn::At(_) | SlotReturn::Done => {
-                Record::ShardWithSlotReturn(row_index, Box::new(shard), slot_return)
-            }
-        }
-    }
-
-    /// As [`Record::from_shard`], with the other names of the shard's model.
-    pub fn from_shard_named(
-        row_index: u32,
-        shard: Shard,
-        slot_return: SlotReturn,
-        other_names: OtherNames,
-    ) -> Record {
-        if other_names.is_empty() {
-            return Record::from_shard(row_index, shard, slot_return);
-        }
-        Record::ShardWithOtherNames(row_index, Box::new(shard), slot_return, other_names)
-    }
 }
 
 /// Values that exist once per book.

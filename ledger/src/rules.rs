@@ -6,42 +6,7 @@
 //! that version is active, the leader refuses commands that need it, and `apply` works as before. An operator raises the
 //! version once all members support it.
 //!
-//! A released version never changes. Later features belong to the next version.
-//!
-//! | version | what it brought |
-//! | ---: | --- |
-//! | 1 | the first release |
-//! | 2 | the plan key `statements_kept`; an operator's raise of the version is an event |
-//! | 3 | emergency shards: their commands, and the plan key `emergency.share` |
-//! | 4 | names of tenants, users, routes, models and regions are text. Before, they had the syntax of ids |
-//! | 5 | traffic reports; plan keys of prices: more classes, `above`, `discount`, `surcharge`; currencies in small letters |
-//! | 6 | members that are removed or replaced; credentials of gateways, observers and admins; the shadow lane's refusals by tenant;
-//! |   | old plans and tenant records are dropped bit by bit; more reservations are remembered; statements of users are added up |
-//! | 7 | an entry does less timer work, and more only for the rows that its commands add |
-//! | 8 | an entry serves half as many timers, and checks half as many unused lineages |
-//! | 9 | an entry replays half as many old plans; its first timer work counts toward the work for its new rows |
-//! | 10 | reports; disputed usage; a gateway's own reservations; a tenant's share of each ceiling; unknown usage ends;
-//! |   | labels; amounts for one subject; options of keys, and a million of them; the usage record;
-//! |   | the plan key `notify`; amounts in the events of a ladder; the platform's webhook; webhooks in Slack's form;
-//! |   | events of acts on the cluster |
-//! | 11 | the plan key `input_max`;
-//! |   | reversals; an operator's report neither freezes nor is disputed; the used part of an ended boost becomes a grant |
-//! | 12 | the registry; a full bucket stays full when it is raised; refunds arm alerts again; unknown usage of a shard returns nothing |
-//! | 13 | thresholds of tokens and money count what is spent; a larger allowance arms them; the event of a budget that refuses |
-//! | 14 | gateways count a dated name or a spelling of a model under the name that the plan lists;
-//! |   | an expired shard returns its slots before it is lost; the plan key `wait_max`; limits of upstreams;
-//! |   | events about outages of upstreams; webhooks in plain text |
-//! | 15 | a limit, route or freeze matches the other names of a model too; a gateway's retry is known by its key alone;
-//! |   | the hold of a started reservation can be lowered; the plan keys `final` and `output_max`;
-//! |   | rates hold and book `rate_tokens`, may have `counts`, and their debt makes no event; a short deadline for attempts with slots |
-//! | 16 | the tier of a budget of tokens or money counts what is spent, and not what other requests hold;
-//! |   | a new value of a caller's label displaces an idle one; rows for refusals at a ceiling; a row has its tenant's tier;
-//! |   | a lowered bucket remembers what it lacked; idempotency keys of adjustments; corrections stop at a usage of 0;
-//! |   | a refusal has a wait even if that ends after the known epochs of another limit |
-//! | 17 | budgets hold the worst case of a request of unknown size; the option `needs_money`; money that a settlement leaves out
-//! |   | follows its tokens; the plan keys `unknown.only` and `from` of a price; `wait_max: 0`; rows say what was withheld;
-//! |   | freezes for all routes, closes of tenants and stops of people; a key's freezes end with it; a key's event says what has changed;
-//! |   | the report of what a reservation has not held is corrected with it |
+//! A released version never changes. Later features belong to the next version. Each constant below is one feature.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,7 +1,6 @@
 //! The types for emergency shards. The book takes a shard's capacity from the limits before a gateway may spend it.
 
 use std::fmt;
-use std::ops::{Deref, DerefMut};
 
 use smallvec::SmallVec;
 
@@ -205,6 +204,10 @@ pub struct Shard {
     pub key: Option<ShardKeyId>,
     /// How it ended.
     pub end: Option<Box<ShardEnd>>,
+    /// When its slots return.
+    pub slot_return: SlotReturn,
+    /// The other names of the subject's model. Only a command with the same list extends the shard.
+    pub other_names: OtherNames,
 }
 
 /// When the slots of a shard return to their limits.
@@ -226,29 +229,6 @@ impl SlotReturn {
             SlotReturn::At(due_ms) => Some(due_ms),
             SlotReturn::AtEnd | SlotReturn::Done => None,
         }
-    }
-}
-
-/// A shard in the book's table.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ShardRow {
-    pub(crate) shard: Shard,
-    pub(crate) slot_return: SlotReturn,
-    /// The other names of the subject's model. Only a command with the same list extends the shard.
-    pub(crate) other_names: OtherNames,
-}
-
-impl Deref for ShardRow {
-    type Target = Shard;
-
-    fn deref(&self) -> &Shard {
-        &self.shard
-    }
-}
-
-impl DerefMut for ShardRow {
-    fn deref_mut(&mut self) -> &mut Shard {
-        &mut self.shard
     }
 }
 

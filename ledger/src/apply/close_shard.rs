@@ -65,7 +65,7 @@ impl Book {
     }
 
     fn answer_shard(&self, row_index: u32) -> Answer {
-        Answer::Shard(Arc::new(self.shards.get(row_index).shard.clone()))
+        Answer::Shard(Arc::new(self.shards.get(row_index).clone()))
     }
 
     fn close_open_shard(

@@ -20,8 +20,8 @@ use crate::plan::{Emergency, Level, OnUnavailable};
 use crate::record::{Lane, Leg, Lineage};
 use crate::rules::SHARD_SLOTS;
 use crate::shard::{
-    Fence, GatewayRow, IssueShard, Shard, ShardHolder, ShardRow, ShardState, ShardStep, ShardSubject,
-    ShardUsage, SlotReturn,
+    Fence, GatewayRow, IssueShard, Shard, ShardHolder, ShardState, ShardStep, ShardSubject, ShardUsage,
+    SlotReturn,
 };
 use crate::unit::{Amounts, Unit, saturate};
 
@@ -139,7 +139,7 @@ impl Book {
             self.check_extension(path, row_index, issue, &terms)?;
             if !has.is_empty() && !issue.holder.returns_unused() {
                 // A limiter's budget never grows.
-                return Ok(Answer::Shard(Arc::new(self.shards.get(row_index).shard.clone())));
+                return Ok(Answer::Shard(Arc::new(self.shards.get(row_index).clone())));
             }
         }
         let more = self.shard_amounts(path, issue, &has, &terms, &unopened).map_err(Refusal::Rejected)?;
@@ -158,7 +158,7 @@ impl Book {
             event.actor = Some(actor.clone());
             self.push_event(EventKind::Shard(Box::new(event)));
         }
-        Ok(Answer::Shard(Arc::new(self.shards.get(row_index).shard.clone())))
+        Ok(Answer::Shard(Arc::new(self.shards.get(row_index).clone())))
     }
 
     fn shard_terms(&self, path: &Path, issue: &IssueShard) -> Result<ShardTerms, Refusal> {
@@ -350,9 +350,10 @@ impl Book {
             lost_at_ms: 0,
             key: None,
             end: None,
+            slot_return: SlotReturn::AtEnd,
+            other_names: issue.other_names.clone(),
         };
-        let other_names = issue.other_names.clone();
-        let row_index = self.shards.insert(ShardRow { shard, slot_return: SlotReturn::AtEnd, other_names });
+        let row_index = self.shards.insert(shard);
         self.derived.shards.add(row_index, self.shards.get(row_index));
         row_index
     }
@@ -376,7 +377,7 @@ impl Book {
         });
         let tier = tiers.max().unwrap_or_default();
         let epoch_start_ms = lineages().filter_map(|lineage| lineage.current.epoch_start_ms).max();
-        self.change_shard(row_index, |ShardRow { shard: row, slot_return, .. }| {
+        self.change_shard(row_index, |row| {
             for (unit, amount) in more.iter() {
                 row.amounts.set(unit, Some(row.amounts.get(unit).unwrap_or(0).plus(amount)));
             }
@@ -396,7 +397,7 @@ impl Book {
             row.issued_at_ms = now_ms;
             row.expires_at_ms = now_ms.saturating_add(terms.ttl_ms);
             row.lost_at_ms = row.expires_at_ms.saturating_add(terms.close_grace_ms);
-            *slot_return = terms
+            row.slot_return = terms
                 .slots_grace_ms
                 .map_or(SlotReturn::AtEnd, |ms| SlotReturn::At(row.expires_at_ms.saturating_add(ms)));
             row.key = issue.key;

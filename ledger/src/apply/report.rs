@@ -13,7 +13,7 @@ use std::sync::Arc;
 use crate::answer::{Estimate, Refusal, Tier};
 use crate::apply::correct::corrected_amounts;
 use crate::apply::{CommandOutcome, invalid};
-use crate::book::{Admission, Book, BookReservation, Ceiling, HoldTimes, IdRow, Legs, Path};
+use crate::book::{AdmittedTerms, Book, BookReservation, Ceiling, HoldTimes, IdRow, Legs, Path};
 use crate::command::{Report, Reserve, Sender};
 use crate::ids::OperationId;
 use crate::record::Lane;
@@ -131,7 +131,7 @@ impl Book {
             (Err(_), Lane::Shadow) => (Legs::new(), Some(ShadowDecision::Undecided(Undecided::AccountsMax))),
         };
         let shadow = shadow.map(Arc::new);
-        let admission = Admission {
+        let admission = AdmittedTerms {
             requested: amounts,
             amounts,
             rate_tokens: None,

@@ -4,7 +4,7 @@ use crate::answer::{Refusal, State};
 use crate::apply::CommandOutcome;
 use crate::apply::request_checks::check_gateway_options;
 use crate::apply::shortcuts::Shortcuts;
-use crate::book::{Admission, Book, BookReservation, Ceiling, Granted, Path};
+use crate::book::{AdmittedTerms, Book, BookReservation, Ceiling, Granted, Path};
 use crate::command::Reserve;
 use crate::record::Lane;
 
@@ -43,7 +43,7 @@ impl Book {
     }
 
     /// Judges a request by the limits of its path. Holds its amounts if all of them have room, and else changes no balance.
-    fn admit(&mut self, path: &mut Path, reserve: &Reserve) -> Result<Admission, Refusal> {
+    fn admit(&mut self, path: &mut Path, reserve: &Reserve) -> Result<AdmittedTerms, Refusal> {
         // Check the request against its route.
         let request = &reserve.request;
         let (route, hold_times) = self.find_route_terms(path, request)?;
@@ -67,7 +67,7 @@ impl Book {
         // Hold. Nothing can refuse from here on.
         let legs = self.hold_path(path, &amounts, rate_tokens, budget_hold.as_ref(), unopened);
         let by_gateway = reserve.by_gateway;
-        Ok(Admission {
+        Ok(AdmittedTerms {
             requested,
             amounts,
             rate_tokens,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::answer::{Refusal, Tier};
 use crate::apply::request_checks::{check_form, find_unit_over_reservation_max};
-use crate::book::{Admission, Book, Granted, Legs, Path};
+use crate::book::{AdmittedTerms, Book, Granted, Legs, Path};
 use crate::capacity::ReserveOptions;
 use crate::command::{Request, Reserve};
 use crate::record::Lane;
@@ -19,7 +19,7 @@ impl Book {
         &mut self,
         path: &mut Path,
         reserve: &Reserve,
-    ) -> Result<Admission, Refusal> {
+    ) -> Result<AdmittedTerms, Refusal> {
         let request = &reserve.request;
         let (route, hold_times) = self.find_route_terms(path, request)?;
         let requested = check_form(request, route)?;
@@ -38,7 +38,7 @@ impl Book {
         // The caller is granted all that it requested, even if less is held in the shadow lane.
         let amounts = requested;
         let by_gateway = reserve.by_gateway;
-        Ok(Admission {
+        Ok(AdmittedTerms {
             requested,
             amounts,
             rate_tokens,

@@ -80,7 +80,7 @@ use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{ClosedAccount, Freeze, FreezeScope, Header, Lineage, Tombstone};
 use crate::registry::{EntryKey, EntryRow};
 use crate::rules::RULES_VERSION_FIRST;
-use crate::shard::{Fence, GatewayRow, ShardKeyId, ShardKeyRow, ShardRow};
+use crate::shard::{Fence, GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::usage::LastRun;
 use crate::usage::reversal::ReversedBooking;
 use crate::webhook::WebhookRow;
@@ -124,7 +124,7 @@ pub(crate) use plans::versions::Version;
 pub(crate) use reservations::grant::Granted;
 pub(crate) use reservations::judge::{LineageRequest, amounts_at_full_rate, compute_tier, judge};
 pub(crate) use reservations::legs::NewLineages;
-pub(crate) use reservations::new_row::{Admission, HoldTimes};
+pub(crate) use reservations::new_row::{AdmittedTerms, HoldTimes};
 pub(crate) use reservations::paths::{Path, PathLeg};
 pub(crate) use reservations::rates::cut_rate_tokens;
 pub(crate) use reservations::row::{BookReservation, Legs, can_share};
@@ -170,7 +170,7 @@ pub struct Book {
     pub(crate) gateways: SharedMap<GatewayName, GatewayRow>,
     /// Keys that shards are signed with.
     pub(crate) shard_keys: Arc<BTreeMap<ShardKeyId, ShardKeyRow>>,
-    pub(crate) shards: store::table::Table<ShardRow>,
+    pub(crate) shards: store::table::Table<Shard>,
     /// What gateways have counted.
     pub(crate) traffic: traffic::Traffic,
     /// By gateway and process (boot epoch): the last reported request that it served without the ledger.

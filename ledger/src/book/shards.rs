@@ -17,8 +17,8 @@ use crate::ids::{GatewayName, ModelName, RegionName, RouteName, ShardId};
 use crate::limits::CORRECTION_WINDOW_MS;
 use crate::record::Leg;
 use crate::shard::{
-    Fence, GatewayRow, Shard, ShardEnd, ShardEvent, ShardHolder, ShardKeyRow, ShardRow, ShardState,
-    ShardStep, ShardUsage, SlotReturn,
+    Fence, GatewayRow, Shard, ShardEnd, ShardEvent, ShardHolder, ShardKeyRow, ShardState, ShardStep,
+    ShardUsage, SlotReturn,
 };
 use crate::unit::{Amounts, Unit};
 
@@ -59,7 +59,7 @@ impl ShardIndex {
     }
 
     /// Adds a row. Call [`ShardIndex::remove`] before the row changes.
-    pub(crate) fn add(&mut self, row_index: u32, row: &ShardRow) {
+    pub(crate) fn add(&mut self, row_index: u32, row: &Shard) {
         self.ids.insert(row.id, row_index);
         self.due.insert((row.due_ms(), row_index));
         self.open.increase(u64::from(row.state.is_open()));
@@ -75,7 +75,7 @@ impl ShardIndex {
     }
 
     /// Removes a row.
-    pub(crate) fn remove(&mut self, row_index: u32, row: &ShardRow) {
+    pub(crate) fn remove(&mut self, row_index: u32, row: &Shard) {
         self.ids.remove(&row.id);
         self.due.remove(&(row.due_ms(), row_index));
         self.open.decrease(u64::from(row.state.is_open()));
@@ -104,7 +104,7 @@ impl ShardIndex {
     }
 }
 
-impl ShardRow {
+impl Shard {
     /// Whether unused amounts of a unit will come back to the limits. Slots always come back once, because they are never used up.
     pub(crate) fn returns_unused(&self, unit: Unit) -> bool {
         if unit == Unit::Slots { self.slot_return != SlotReturn::Done } else { self.holder.returns_unused() }
@@ -142,7 +142,7 @@ impl ShardRow {
 
 impl Book {
     /// Changes a shard and updates the indexes.
-    pub(crate) fn change_shard(&mut self, row_index: u32, change: impl FnOnce(&mut ShardRow)) {
+    pub(crate) fn change_shard(&mut self, row_index: u32, change: impl FnOnce(&mut Shard)) {
         self.derived.shards.remove(row_index, self.shards.get(row_index));
         let row = self.shards.get_mut(row_index);
         change(row);
@@ -360,7 +360,7 @@ impl Book {
 
     /// Shards from an id on, in the order of their ids.
     pub fn shards_from(&self, id: ShardId) -> impl Iterator<Item = &Shard> {
-        self.derived.shards.ids.range(id..).map(|(_, row_index)| &self.shards.get(*row_index).shard)
+        self.derived.shards.ids.range(id..).map(|(_, row_index)| self.shards.get(*row_index))
     }
 
     /// The number of shards whose usage has not been reported yet.
@@ -403,7 +403,7 @@ fn write_holder(holder: &ShardHolder, out: &mut RowBytes) {
     }
 }
 
-impl Row for ShardRow {
+impl Row for Shard {
     const TAG: u8 = 40;
 
     fn write_fixed(&self, out: &mut RowBytes) {

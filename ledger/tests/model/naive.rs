@@ -222,8 +222,6 @@ impl Model {
             Command::ReportUnknown(report) => self.report_unknown(report),
             Command::Report(report) => self.report(report),
             Command::ResolveDispute(resolve) => self.resolve_dispute(resolve),
-            Command::SetKey(_) => unreachable!("golden scripts have keys"),
-            Command::AddRuns(_) => unreachable!("tests/usage_rows.rs has runs"),
             Command::SetAmount(set) => self.set_amount(set),
             Command::SetTenantLabels(set) => self.set_tenant_labels(set),
             Command::PublishPlan(publish) => self.publish(publish),
@@ -236,18 +234,11 @@ impl Model {
             Command::Adjust(adjust) => self.adjust(adjust),
             Command::Reverse(reverse) => self.reverse(reverse),
             Command::SetWebhook(set) => self.set_webhook(set),
-            Command::AdvanceWebhook(_) => unreachable!("nothing is sent here"),
             Command::SetCredential(set) => self.set_credential(set),
             Command::RemoveCredential(remove) => self.remove_credential(remove),
-            Command::RegisterGateway(_)
-            | Command::IssueShard(_)
-            | Command::CloseShard(_)
-            | Command::SetShardKey(_) => unreachable!("golden scripts have the shards"),
-            Command::WriteEntry(_) => unreachable!("tests/registry.rs has the model of the registry"),
-            Command::RetireMember(_) => unreachable!("the book's own tests have the members"),
-            Command::RecordAct(_) | Command::SetKeyExpiry(_) => unreachable!("golden scripts have these"),
             Command::ReportTraffic(report) => self.report_traffic(report),
             Command::Tick | Command::RaiseRules { .. } => Verdict::Done,
+            other => unreachable!("the scripts of the model do not make {other:?}"),
         }
     }
 

@@ -242,9 +242,7 @@ impl Counts {
                 self.reservations += 1;
                 self.reservations_open += u64::from(row.ended.is_none());
             }
-            Record::Shard(_, row)
-            | Record::ShardWithSlotReturn(_, row, _)
-            | Record::ShardWithOtherNames(_, row, ..) => {
+            Record::Shard(_, row) => {
                 self.shards += 1;
                 self.shards_open += u64::from(row.state.is_open());
             }

@@ -10,11 +10,12 @@ use holdfast_ledger::credential::SecretHash;
 use holdfast_ledger::shard::{
     CloseShard, Fence, GatewayRow, IssueShard, RegisterGateway, RunTwice, SetShardKey, Shard, ShardCloser,
     ShardCorrection, ShardEnd, ShardEvent, ShardHolder, ShardKeyId, ShardKeyRow, ShardRun, ShardSubject,
-    ShardUsage,
+    ShardUsage, SlotReturn,
 };
 use holdfast_ledger::unit::Amounts;
 
 use crate::convert::amounts::{amounts_or_none, none_if_empty};
+use crate::convert::commands::{decode_other_names, encode_other_names};
 use crate::field::{FieldError, InField, decode_fixed_bytes, name, required};
 use crate::records::{decode_u128, encode_u128};
 use crate::table::{Decode, Encode, convert, encode, field_types, nested};
@@ -38,12 +39,20 @@ convert! {
         registration, fence, issued_at_ms, expires_at_ms, lost_at_ms, key, end;
         encode {
             slot: 0,
-            slots_return_at_ms: None,
-            has_returned_slots: false,
-            other_names: Vec::new(),
+            slots_return_at_ms: slot_return.due_ms(),
+            has_returned_slots: *slot_return == SlotReturn::Done,
+            other_names: encode_other_names(other_names),
             legs: legs.iter().copied().map(Into::into).collect(),
         }
-        decode { legs: legs.iter().copied().map(Into::into).collect() }
+        decode {
+            legs: legs.iter().copied().map(Into::into).collect(),
+            slot_return: match slots_return_at_ms {
+                Some(due_ms) => SlotReturn::At(*due_ms),
+                None if *has_returned_slots => SlotReturn::Done,
+                None => SlotReturn::AtEnd,
+            },
+            other_names: decode_other_names("other_names", other_names)?,
+        }
     }
     ShardEnd <=> StoredShardEnd {
         at_ms, revision, forget_at_ms, actor, back, correction;

@@ -19,11 +19,9 @@ use holdfast_ledger::labels::LiveValue;
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::query::{PublishedPlan, RolledBack, TenantVersion};
 use holdfast_ledger::record::{CalendarRow, Freeze, FreezeCause, Header, Record, Tombstone};
-use holdfast_ledger::shard::{Shard, SlotReturn};
 use holdfast_ledger::usage::LastRun;
 use prost::Message;
 
-use crate::convert::commands::{decode_other_names, encode_other_names};
 use crate::convert::labels::{decode_labels, encode_labels};
 use crate::convert::operators::{decode_scope, decode_scope_labels, encode_scope};
 use crate::field::{FieldError, name, optional_name, required};
@@ -85,11 +83,6 @@ variants! {
         }
         Record::Tombstone(index, row) => Wire::Tombstone(v1::StoredTombstone { slot: *index, ..row.into() }),
         Record::Shard(index, row) => Wire::Shard(v1::StoredShard { slot: *index, ..row.to_wire() }),
-        Record::ShardWithSlotReturn(index, row, slot_return) => Wire::Shard(encode_shard(*index, row, *slot_return)),
-        Record::ShardWithOtherNames(index, row, slot_return, other_names) => Wire::Shard(v1::StoredShard {
-            other_names: encode_other_names(other_names),
-            ..encode_shard(*index, row, *slot_return)
-        }),
     }
     decode {
         Wire::Value(wire) => Record::Value(wire.slot, Decode::from_wire("value", wire)?),
@@ -99,24 +92,7 @@ variants! {
         }
         Wire::Reservation(wire) => Record::Reservation(wire.slot, Decode::from_wire("reservation", wire)?),
         Wire::Tombstone(wire) => Record::Tombstone(wire.slot, Decode::from_wire("tombstone", wire)?),
-        Wire::Shard(wire) => {
-            let slot_return = match wire.slots_return_at_ms {
-                Some(due_ms) => SlotReturn::At(due_ms),
-                None if wire.has_returned_slots => SlotReturn::Done,
-                None => SlotReturn::AtEnd,
-            };
-            let other_names = decode_other_names("shard.other_names", &wire.other_names)?;
-            Record::from_shard_named(wire.slot, Decode::from_wire("shard", wire)?, slot_return, other_names)
-        }
-    }
-}
-
-fn encode_shard(index: u32, shard: &Shard, slot_return: SlotReturn) -> v1::StoredShard {
-    v1::StoredShard {
-        slot: index,
-        slots_return_at_ms: slot_return.due_ms(),
-        has_returned_slots: slot_return == SlotReturn::Done,
-        ..shard.into()
+        Wire::Shard(wire) => Record::Shard(wire.slot, Decode::from_wire("shard", wire)?),
     }
 }
 

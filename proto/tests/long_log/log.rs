@@ -7,17 +7,14 @@ use holdfast_ledger::command::{
     Command, Correct, EntryHeader, Freeze, PublishPlan, Release, Renew, ReportUnknown, Request, Reserve,
     ResolveUnknown, RollBack, SetTenant, SetWebhook, Settle, Start, Unfreeze,
 };
-#[cfg(not(before_0_2_0))]
 use holdfast_ledger::credential::SecretHash;
 use holdfast_ledger::ids::{ActorName, OperationId};
 use holdfast_ledger::plan::{Level, Plan, TenantRecord};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
-#[cfg(not(before_0_2_0))]
 use holdfast_ledger::shard::{
     CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder, ShardKeyId, ShardSubject,
 };
 use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, Answer, Book, ReservationId, Unit};
-#[cfg(not(before_0_2_0))]
 use holdfast_ledger::{ShardId, ids::GatewayName};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -62,9 +59,7 @@ pub struct Log {
     made: u128,
     reservations: Vec<ReservationId>,
     adjustments: Vec<AdjustmentId>,
-    #[cfg(not(before_0_2_0))]
     shards: Vec<ShardId>,
-    #[cfg(not(before_0_4_0))]
     bookings: super::recorded::Bookings,
     /// What the reservations do next.
     later: VecDeque<Command>,
@@ -85,14 +80,11 @@ impl Log {
             made: 0,
             reservations: Vec::new(),
             adjustments: Vec::new(),
-            #[cfg(not(before_0_2_0))]
             shards: Vec::new(),
-            #[cfg(not(before_0_4_0))]
             bookings: Default::default(),
             later: VecDeque::new(),
         };
         let mut first = vec![log.publish(0, true)];
-        #[cfg(not(before_0_2_0))]
         if rules_version >= SHARDS {
             let key = SetShardKey { id: ShardKeyId([1; 8]), public: Some([1; 32]), actor: actor() };
             let register = RegisterGateway { name: gateway(), boot: SecretHash([1; 32]), before: 0 };
@@ -180,7 +172,6 @@ impl Log {
             term: 1,
             stamp_ms: now_ms,
             epoch_bounds,
-            #[cfg(not(before_0_2_0))]
             rules_version: (index == 1).then_some(self.rules_version),
         };
         let answers = self.book.apply_entry(&header, &commands);
@@ -190,9 +181,7 @@ impl Log {
         for effect in self.book.drain_effects().iter() {
             self.sum.add_effect(effect);
         }
-        #[cfg(not(before_0_3_0))]
         self.sum.add_rows(&self.book);
-        #[cfg(not(before_0_4_0))]
         self.bookings.take(&self.book);
         self.sum.add_digest(&self.book);
         answers
@@ -304,11 +293,8 @@ impl Log {
         let operation: OperationId = "op".parse().unwrap();
         let id = self.reservation();
         match self.random.random_range(0..100) {
-            #[cfg(not(before_0_3_0))]
             0..8 if self.rules_version >= REPORTS => self.report_or_verdict(id),
-            #[cfg(not(before_0_4_0))]
             8..20 if self.rules_version >= REFUNDS => self.refund_or_report(id),
-            #[cfg(not(before_0_5_0))]
             20..25 if self.rules_version >= REGISTRY => self.write_entry(),
             0..55 => {
                 let tenant = self.random.random_range(0..TENANTS);
@@ -335,7 +321,6 @@ impl Log {
     }
 
     /// A new report, or a verdict on the usage of an earlier id.
-    #[cfg(not(before_0_3_0))]
     fn report_or_verdict(&mut self, id: ReservationId) -> Command {
         use holdfast_ledger::command::Report;
         use holdfast_ledger::dispute::{ResolveDispute, Verdict};
@@ -360,7 +345,6 @@ impl Log {
     }
 
     /// An operator's refund of a booking, whole or in part. If the id has no booking, an operator's report or verdict.
-    #[cfg(not(before_0_4_0))]
     fn refund_or_report(&mut self, id: ReservationId) -> Command {
         use holdfast_ledger::command::Sender;
         use holdfast_ledger::usage::reversal::Reverse;
@@ -383,7 +367,6 @@ impl Log {
     }
 
     /// A write to the registry. Some expect a wrong version, or come too late.
-    #[cfg(not(before_0_5_0))]
     fn write_entry(&mut self) -> Command {
         use holdfast_ledger::registry::{EntryKey, EntryValue, WriteEntry, WriteId};
 
@@ -436,9 +419,7 @@ impl Log {
                 labels: Default::default(),
             }),
             58..75 => self.adjust(tenant)?,
-            #[cfg(not(before_0_2_0))]
             75..90 if self.rules_version >= SHARDS => self.issue_shard(tenant),
-            #[cfg(not(before_0_2_0))]
             90..98 if self.rules_version >= SHARDS => self.close_shard()?,
             _ => {
                 let tenant = format!("t{tenant}").parse().unwrap();
@@ -487,7 +468,6 @@ impl Log {
         })))
     }
 
-    #[cfg(not(before_0_2_0))]
     fn issue_shard(&mut self, tenant: u64) -> Command {
         let lent = self.random.random_ratio(3, 4);
         let holder = if lent {
@@ -514,7 +494,6 @@ impl Log {
         }))
     }
 
-    #[cfg(not(before_0_2_0))]
     fn close_shard(&mut self) -> Option<Command> {
         let reach = self.shards.len().min(4);
         let offset = self.random.random_range(0..reach.max(1));
@@ -544,7 +523,6 @@ fn actor() -> ActorName {
     "tester".parse().unwrap()
 }
 
-#[cfg(not(before_0_2_0))]
 fn gateway() -> GatewayName {
     "g1".parse().unwrap()
 }

@@ -1,12 +1,10 @@
 //! A long random log must always give the same book. Members of all releases apply the same log side by side, so answers,
 //! events, digests and snapshots under a released rules version never change.
 //!
-//! `sums.txt` has the sums of each rules version, from the release that brought it. `scripts/record/sums` builds this folder with
-//! the code of each release. `cfg(before_…)` then leaves out what that release does not have.
-#![allow(unexpected_cfgs)]
+//! `sums.txt` has the sums of each rules version, from the release that brought it. `scripts/record/sums` adds those of a new
+//! release. So the log of a released version must never change.
 
 mod log;
-#[cfg(not(before_0_4_0))]
 mod recorded;
 mod sum;
 
@@ -17,10 +15,7 @@ mod epochs;
 #[path = "../../../ledger/tests/model/plans.rs"]
 mod plans;
 
-#[cfg(not(before_0_2_0))]
 use holdfast_ledger::rules::RULES_VERSION_MAX;
-#[cfg(before_0_2_0)]
-const RULES_VERSION_MAX: u32 = 1;
 
 use log::Log;
 

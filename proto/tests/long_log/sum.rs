@@ -2,6 +2,7 @@
 //! rows of the usage record. A field that an earlier release does not know has no bytes while it is empty.
 
 use holdfast_ledger::adjust::AdjustmentRow;
+use holdfast_ledger::shard::{Shard, SlotReturn};
 use holdfast_ledger::{Answer, Book, Effect, Record, Refusal};
 use holdfast_proto::records::encode_record;
 use holdfast_proto::{Failure, v1};
@@ -76,15 +77,18 @@ impl Sum {
             Answer::Ticked { expired, unknown, forgotten, more } => {
                 self.add_numbers("ticked", &[expired.into(), unknown.into(), forgotten.into(), more.into()]);
             }
-            #[cfg(not(before_0_2_0))]
             Answer::Gateway(row) => self.add_record(&Record::Gateway(row)),
-            #[cfg(not(before_0_2_0))]
-            Answer::Shard(shard) => self.add_record(&Record::Shard(0, Box::new((*shard).clone()))),
-            #[cfg(not(before_0_2_0))]
+            Answer::Shard(shard) => {
+                // No caller gets these two fields.
+                let sent = Shard {
+                    slot_return: SlotReturn::AtEnd,
+                    other_names: Default::default(),
+                    ..(*shard).clone()
+                };
+                self.add_record(&Record::Shard(0, Box::new(sent)));
+            }
             Answer::ShardKey { changed } => self.add_numbers("shard key", &[changed.into()]),
-            #[cfg(not(before_0_3_0))]
             Answer::DisputeResolved => self.add_numbers("dispute resolved", &[]),
-            #[cfg(not(before_0_4_0))]
             Answer::Reversed(done) => {
                 self.add_numbers("reversed", &[done.part.id.0, done.is_new.into()]);
                 for (kind, amounts) in [("returned", done.part.returned), ("left", done.part.left)] {
@@ -96,7 +100,6 @@ impl Sum {
                     self.add_numbers("ended", &[leg.epoch_start_ms.into(), leg.amount.into()]);
                 }
             }
-            #[cfg(not(before_0_5_0))]
             Answer::Written(written) => match *written {
                 holdfast_ledger::registry::Written::Done(version) => {
                     self.add_numbers("written", &[version.into()])
@@ -119,7 +122,6 @@ impl Sum {
     }
 
     /// The rows that the last entry has added to the usage record.
-    #[cfg(not(before_0_3_0))]
     pub fn add_rows(&mut self, book: &Book) {
         use holdfast_proto::usage::{self, RowContext};
 
@@ -127,13 +129,6 @@ impl Sum {
         let context = RowContext { record: 1, at_ms: book.clock_ms(), currency: None, legs: &rows.legs };
         for row in &rows.rows {
             let mut bytes = row.number.to_le_bytes().to_vec();
-            #[cfg(before_0_4_0)]
-            usage::put_row(&mut bytes, row, &context);
-            #[cfg(all(before_0_5_0, not(before_0_4_0)))]
-            usage::put_any_row(&mut bytes, row, rows.reversal(row), &context);
-            #[cfg(all(before_0_10_0, not(before_0_5_0)))]
-            usage::put_row_by_rules(&mut bytes, row, rows.reversal(row), book.rules_version(), &context);
-            #[cfg(not(before_0_10_0))]
             usage::put_row(&mut bytes, row, rows.reversal(row), book.rules_version(), &context);
             self.add(&bytes);
         }

@@ -80,7 +80,10 @@ impl Random {
     }
 
     pub fn shard(&mut self) -> Shard {
+        let without_timer = if self.flip() { SlotReturn::Done } else { SlotReturn::AtEnd };
         Shard {
+            slot_return: self.maybe(Self::number).map_or(without_timer, SlotReturn::At),
+            other_names: self.other_names(),
             id: self.shard_id(),
             holder: self.shard_holder(),
             subject: self.shard_subject(),
@@ -142,11 +145,7 @@ impl Random {
                 added_at_ms: self.number(),
                 actor: self.name(),
             }),
-            _ => {
-                let without_timer = if self.flip() { SlotReturn::Done } else { SlotReturn::AtEnd };
-                let slot_return = self.maybe(Self::number).map_or(without_timer, SlotReturn::At);
-                Record::from_shard_named(slot, self.shard(), slot_return, self.other_names())
-            }
+            _ => Record::Shard(slot, Box::new(self.shard())),
         }
     }
 

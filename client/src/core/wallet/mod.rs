@@ -114,13 +114,8 @@ impl Wallet {
     /// nothing.
     ///
     /// `asked_at_ms` is when the gateway sent the call that returned the terms. The ledger issued the shard later than that, so
-    /// the shard expires here before it expires there.
-    pub fn take(&mut self, terms: Terms, asked_at_ms: u64) -> Result<(), TermsRefusal> {
-        self.take_named(terms, OtherNames::none(), asked_at_ms)
-    }
-
-    /// As [`Wallet::take`], for a shard that was requested with other names of its model.
-    pub(crate) fn take_named(
+    /// the shard expires here before it expires there. `other_names` are those of its model in that call.
+    pub fn take(
         &mut self,
         terms: Terms,
         other_names: &OtherNames,

@@ -355,9 +355,6 @@ fn describe_content(command: &Command) -> String {
         Command::PublishPlan(publish) => {
             format!("publish, expecting generation {:?}:\n{}", publish.expected_generation, publish.document)
         }
-        Command::UnreadablePlan(unreadable) => {
-            format!("publish what nobody can read: {}", unreadable.problem)
-        }
         Command::SetTenant(set) => format!("set tenant {}: {:?}", set.tenant, set.record),
         Command::Unfreeze(unfreeze) => {
             format!("unfreeze {}", unfreeze.scope)
@@ -367,31 +364,16 @@ fn describe_content(command: &Command) -> String {
         Command::Correct(correct) => format!("correct {}: {:?}", correct.id, correct.actual),
         Command::ResolveUnknown(resolve) => format!("resolve {}: {:?}", resolve.id, resolve.actual),
         Command::Freeze(freeze) => format!("freeze {}", freeze.scope),
-        Command::SetWebhook(set) => format!("set the webhook of {}: {:?}", set.tenant, set.webhook),
-        Command::AdvanceWebhook(advance) => {
-            format!("the webhook of {} got {}", advance.tenant, advance.cursor)
-        }
-        Command::SetKey(key) => format!("set key {}", key.set.id),
         Command::SetAmount(set) => format!("set the amount of {} to {:?}", set.subject, set.amount),
         Command::SetTenantLabels(set) => format!("set the labels {:?} of {}", set.set, set.tenant),
-        Command::SetCredential(set) => {
-            format!("set credential {}", set.id)
-        }
-        Command::SetKeyExpiry(set) => format!("change the expiry of credential {}", set.id),
-        Command::RemoveCredential(remove) => format!("remove credential {}", remove.id),
         Command::RegisterGateway(register) => format!("register gateway {}", register.name),
         Command::IssueShard(issue) => format!("issue shard {}: {:?}", issue.id, issue.amounts),
         Command::CloseShard(close) => format!("close shard {}: {:?}", close.id, close.spent),
-        Command::SetShardKey(set) => format!("set shard key {}", set.id),
         Command::AddRuns(add) => format!("add {} runs", add.runs.len()),
         Command::ReportTraffic(report) => {
             format!("report {} of the traffic of {}", report.sequence, report.gateway)
         }
-        Command::WriteEntry(write) => format!("write {:?}", write.key),
-        Command::RetireMember(retire) => format!("retire member {}", retire.node_id),
-        Command::RecordAct(act) => format!("record {}", act.kind),
-        Command::Tick => "tick".to_owned(),
-        Command::RaiseRules { rules_version, .. } => format!("raise rules to {rules_version}"),
+        other => format!("{other:?}"),
     }
 }
 

@@ -287,7 +287,10 @@ impl World<'_> {
             }
             (Command::IssueShard(_), Some(Verdict::Done), Some(Answer::Shard(row))) => {
                 self.report.counts.shards += 1;
-                let taken = process.wallet.as_mut().map(|wallet| wallet.take(terms(row), asked_at_ms));
+                let taken = process
+                    .wallet
+                    .as_mut()
+                    .map(|wallet| wallet.take(terms(row), &Default::default(), asked_at_ms));
                 if let Some(Err(refusal)) = taken {
                     let detail = format!("the wallet does not take {row:?}: {refusal}");
                     self.report_violation(Kind::Lifecycle, detail);

@@ -36,7 +36,7 @@ use crate::plan::Calendar;
 use crate::query::{AuditReport, TenantVersion, ViolatedRule, Violation};
 use crate::record::{Account, ClosedAccount, Columns, Header, Lane, Lineage, Tombstone};
 use crate::registry::{EntryKey, EntryRow};
-use crate::shard::{GatewayRow, ShardKeyId, ShardKeyRow, ShardRow};
+use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::usage::LastRun;
 use crate::usage::reversal::ReversedBooking;
 use crate::webhook::WebhookRow;
@@ -276,7 +276,7 @@ struct BookRows<'a> {
     credentials: &'a SharedMap<CredentialId, CredentialRow>,
     gateways: &'a SharedMap<GatewayName, GatewayRow>,
     shard_keys: &'a BTreeMap<ShardKeyId, ShardKeyRow>,
-    shards: AllRows<'a, ShardRow>,
+    shards: AllRows<'a, Shard>,
     traffic: &'a Traffic,
     last_runs: &'a SharedMap<(GatewayName, u64), LastRun>,
     retired: &'a BTreeMap<u128, RetiredMember>,

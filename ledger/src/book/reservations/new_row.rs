@@ -15,7 +15,7 @@ use crate::unit::{Amounts, Unit};
 use crate::usage::Named;
 
 /// The decision on a request, ready to be booked.
-pub(crate) struct Admission {
+pub(crate) struct AdmittedTerms {
     pub(crate) requested: Amounts,
     pub(crate) amounts: Amounts,
     /// What the legs on rates hold; `None`: they hold `tokens`, or there are none.
@@ -44,9 +44,9 @@ impl Book {
         &mut self,
         path: &mut Path,
         reserve: &Reserve,
-        admission: Admission,
+        admission: AdmittedTerms,
     ) -> BookReservation {
-        let Admission {
+        let AdmittedTerms {
             requested,
             amounts,
             rate_tokens,

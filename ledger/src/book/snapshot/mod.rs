@@ -28,7 +28,7 @@ use crate::plan::Calendar;
 use crate::query::TenantVersion;
 use crate::record::{CalendarRow, ClosedAccount, Header, Lineage, Record, Tombstone};
 use crate::registry::{EntryKey, EntryRow};
-use crate::shard::{GatewayRow, ShardKeyId, ShardKeyRow, ShardRow};
+use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::usage::LastRun;
 use crate::usage::reversal::ReversedBooking;
 use crate::webhook::WebhookRow;
@@ -57,7 +57,7 @@ pub struct BookSnapshot {
     pub(super) credentials: SharedMap<CredentialId, CredentialRow>,
     pub(super) gateways: SharedMap<GatewayName, GatewayRow>,
     pub(super) shard_keys: Arc<BTreeMap<ShardKeyId, ShardKeyRow>>,
-    pub(super) shards: TableSnapshot<ShardRow>,
+    pub(super) shards: TableSnapshot<Shard>,
     pub(super) traffic: Traffic,
     pub(super) last_runs: SharedMap<(GatewayName, u64), LastRun>,
     pub(super) retired: Arc<BTreeMap<u128, RetiredMember>>,
@@ -153,9 +153,8 @@ impl BookSnapshot {
         let credentials = self.credentials.values().map(|row| Record::Credential(row.clone()));
         let gateways = self.gateways.values().map(|row| Record::Gateway(row.clone()));
         let shard_keys = self.shard_keys.values().map(|row| Record::ShardKey(row.clone()));
-        let shards = self.shards.iter().map(|(row_index, row)| {
-            Record::from_shard_named(row_index, row.shard.clone(), row.slot_return, row.other_names.clone())
-        });
+        let shards =
+            self.shards.iter().map(|(row_index, row)| Record::Shard(row_index, Box::new(row.clone())));
         let hours = self.traffic.hours.values().map(|hour| Record::TrafficHour(Arc::clone(hour)));
         let reporters = self.traffic.reporters.values().map(|row| Record::TrafficReporter(row.clone()));
         let retired = self.retired.values().map(|row| Record::RetiredMember(*row));

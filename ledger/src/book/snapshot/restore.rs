@@ -17,13 +17,12 @@ use crate::book::{Book, BookReservation, CountChange, IdRow, RowKind, Version};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::member::RetiredMember;
-use crate::plan::OtherNames;
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{CalendarRow, ClosedAccount, Freeze, Header, Lane, Lineage, Record, RestoreError};
 use crate::record::{ReservationRow, Tombstone};
 use crate::rules::RULES_VERSION_MAX;
 use crate::shadow::ShadowCounts;
-use crate::shard::{GatewayRow, ShardKeyRow, ShardRow, SlotReturn};
+use crate::shard::{GatewayRow, Shard, ShardKeyRow};
 use crate::traffic::{TrafficHour, TrafficReporter};
 use crate::webhook::WebhookRow;
 
@@ -87,15 +86,7 @@ impl BookRestorer {
             Record::Credential(row) => self.add_credential(row),
             Record::Gateway(row) => self.add_gateway(row),
             Record::ShardKey(row) => self.add_shard_key(row),
-            Record::Shard(row_index, shard) => self.add_shard(
-                row_index,
-                ShardRow { shard: *shard, slot_return: SlotReturn::AtEnd, other_names: OtherNames::NONE },
-            ),
-            Record::ShardWithSlotReturn(row_index, shard, slot_return) => self
-                .add_shard(row_index, ShardRow { shard: *shard, slot_return, other_names: OtherNames::NONE }),
-            Record::ShardWithOtherNames(row_index, shard, slot_return, other_names) => {
-                self.add_shard(row_index, ShardRow { shard: *shard, slot_return, other_names })
-            }
+            Record::Shard(row_index, shard) => self.add_shard(row_index, *shard),
             Record::TrafficHour(hour) => self.add_traffic_hour(hour),
             Record::TrafficReporter(row) => self.add_reporter(row),
             Record::LastRun(row) => {
@@ -355,7 +346,7 @@ impl BookRestorer {
         }
     }
 
-    fn add_shard(&mut self, row_index: u32, row: ShardRow) -> Result<(), RestoreError> {
+    fn add_shard(&mut self, row_index: u32, row: Shard) -> Result<(), RestoreError> {
         let id = row.id;
         if !row.legs.iter().all(|leg| self.has_account(leg.lineage, leg.account)) {
             return Err(RestoreError::Dangling(format!("shard {id}")));

@@ -328,7 +328,7 @@ impl Shards {
         let certificate = match Certificate::try_from(wire) {
             Ok(certificate) => certificate,
             Err(error) => {
-                tracing::error!(%error, "the certificate of an emergency shard cannot be read; start the program that the members run");
+                tracing::error!(%error, "the certificate of an emergency shard cannot be read; start the program that the nodes run");
                 return AskAnswer::Lost;
             }
         };
@@ -347,7 +347,7 @@ impl Shards {
             lives_ms,
             per_user_max: emergency.map(|emergency| emergency.per_user_max).unwrap_or_default(),
         };
-        match self.with_wallet(|wallet, _| wallet.take_named(terms, other_names, asked_at_ms)) {
+        match self.with_wallet(|wallet, _| wallet.take(terms, other_names, asked_at_ms)) {
             Some(Ok(())) => AskAnswer::Granted { allocated: certificate.amounts, lives_ms },
             Some(Err(refusal)) => {
                 tracing::warn!(

@@ -62,7 +62,7 @@ async fn issue(shards: &Shards, id: ShardId) {
         lives_ms: 300_000,
         per_user_max: Amounts::NONE,
     };
-    shards.with_wallet(|wallet, now_ms| wallet.take(terms, now_ms)).unwrap().unwrap();
+    shards.with_wallet(|wallet, now_ms| wallet.take(terms, &Default::default(), now_ms)).unwrap().unwrap();
 }
 
 fn shard_run(shards: &Arc<Shards>, run: Run, amounts: Amounts) -> ShardRun {

@@ -41,7 +41,7 @@ fn terms(id: u128, fence: u64, allocated: Amounts) -> Terms {
 /// A wallet with one shard for `acme`, asked for at time 0.
 fn wallet(allocated: Amounts) -> Wallet {
     let mut wallet = Wallet::new(BOOT);
-    wallet.take(terms(1, 1, allocated), 0).unwrap();
+    wallet.take(terms(1, 1, allocated), &Default::default(), 0).unwrap();
     wallet
 }
 
@@ -111,7 +111,7 @@ fn every_refusal_of_a_request() {
     let mut wallet = Wallet::new(BOOT);
     let limited =
         Terms { per_user_max: Amounts::NONE.with(Unit::Tokens, 600), ..terms(1, 1, amounts(4, 1_000, 4)) };
-    wallet.take(limited, 0).unwrap();
+    wallet.take(limited, &Default::default(), 0).unwrap();
     let ask = |wallet: &mut Wallet, tenant, user: Option<&UserId>, amounts, now_ms| {
         wallet.admit(&subject(tenant), user, amounts, now_ms).map(|run| run.id.to_string())
     };
@@ -145,7 +145,7 @@ fn a_shard_that_was_overdrawn_admits_nothing_until_that_is_covered() {
     assert_eq!(columns(&wallet, Unit::Tokens).available, 1);
     let last = run(&mut wallet, amounts(1, 1, 1));
     wallet.settle(last, &amounts(1, 11, 0), false).unwrap();
-    wallet.take(terms(1, 2, amounts(10, 1_030, 10)), 0).unwrap();
+    wallet.take(terms(1, 2, amounts(10, 1_030, 10)), &Default::default(), 0).unwrap();
     let Columns { over, available, .. } = columns(&wallet, Unit::Tokens);
     assert_eq!((over, available), (0, 20), "new amounts cover it first");
 }
@@ -249,8 +249,8 @@ fn which_terms_are_taken() {
         ("of another process", other_boot, 1_000, Err(TermsRefusal::OtherBoot), 10, LIVES_MS),
     ] {
         let mut wallet = Wallet::new(BOOT);
-        wallet.take(known.clone(), 0).unwrap();
-        assert_eq!(wallet.take(terms, asked_at_ms), answer, "{name}");
+        wallet.take(known.clone(), &Default::default(), 0).unwrap();
+        assert_eq!(wallet.take(terms, &Default::default(), asked_at_ms), answer, "{name}");
         assert_eq!(columns(&wallet, Unit::Requests).allocated, requests, "{name}");
         let usable = |now_ms| wallet.shards(now_ms).map(|shard| shard.state).collect::<Vec<_>>();
         let last_ms = ends_at_ms - SHARD_EARLY_MS;
@@ -262,13 +262,13 @@ fn which_terms_are_taken() {
     }
     let mut wallet = Wallet::new(BOOT);
     wallet.fence();
-    assert_eq!(wallet.take(known, 0), Err(TermsRefusal::Fenced));
+    assert_eq!(wallet.take(known, &Default::default(), 0), Err(TermsRefusal::Fenced));
 }
 
 #[test]
 fn the_latest_shard_of_a_subject_goes_first_and_none_is_split() {
     let mut wallet = wallet(amounts(5, 500, 5));
-    wallet.take(terms(2, 2, amounts(2, 200, 2)), 0).unwrap();
+    wallet.take(terms(2, 2, amounts(2, 200, 2)), &Default::default(), 0).unwrap();
     let shard = |run: Result<RunId, WalletRefusal>| run.map(|run| run.shard.0);
     assert_eq!(shard(admit(&mut wallet, amounts(1, 100, 1))), Ok(2));
     assert_eq!(shard(admit(&mut wallet, amounts(1, 300, 1))), Ok(1));
@@ -299,7 +299,10 @@ fn what_a_closed_shard_tells() {
     assert_eq!(wallet.release(held), Ok(()));
     assert_eq!(wallet.close(ShardId(1), 1), Some(end), "repeating it gives the same");
     assert_eq!(admit(&mut wallet, amounts(1, 1, 1)), Err(WalletRefusal::NoShard));
-    assert_eq!(wallet.take(terms(1, 9, amounts(20, 1_000, 10)), 0), Err(TermsRefusal::Closed));
+    assert_eq!(
+        wallet.take(terms(1, 9, amounts(20, 1_000, 10)), &Default::default(), 0),
+        Err(TermsRefusal::Closed)
+    );
 
     wallet.expire(LIVES_MS - 1);
     assert_eq!(wallet.shards(0).map(|shard| shard.state).collect::<Vec<_>>(), [ShardState::Closed]);

@@ -139,7 +139,7 @@ impl Pair {
         terms.lives_ms = random.random_range(1_000..120_000);
         terms.fence.index = fence;
         let asked_at_ms = self.model.now_ms - random.random_range(0..=self.model.now_ms.min(3_000));
-        let answer = self.wallet.take(terms.clone(), asked_at_ms);
+        let answer = self.wallet.take(terms.clone(), &Default::default(), asked_at_ms);
         if shard.closed_at_ms.is_some() {
             return assert_eq!(answer, Err(TermsRefusal::Closed));
         }

@@ -54,9 +54,11 @@ impl Machine for Wallet {
     fn step(&mut self, act: Act) -> (Wallet, Effect) {
         let mut wallet = self.clone();
         let effect = match act {
-            Act::Take { shard, certificate, asked_at_tick } => {
-                to_effect(wallet.take(make_terms(shard, certificate), to_ms(asked_at_tick)).is_ok())
-            }
+            Act::Take { shard, certificate, asked_at_tick } => to_effect(
+                wallet
+                    .take(make_terms(shard, certificate), &Default::default(), to_ms(asked_at_tick))
+                    .is_ok(),
+            ),
             Act::Admit { tick } => admit(&mut wallet, tick).map_or(Effect::Refused, Effect::Admitted),
             Act::Start { run, tick } => to_effect(start(&mut wallet, run, tick)),
             Act::Settle { run, used } => to_effect(wallet.settle(run, &to_amounts(used), false).is_ok()),
