@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use holdfast_client::Turn;
 
 use super::history::History;
-use super::payer::Payer;
+use super::state::Dispatch;
 use crate::answer::ErrorAnswer;
 use crate::proxy::admit::RoutedRequest;
 use crate::proxy::admit::reserve::{AdmittedRequest, GroupRequest, RefusalOrWait};
@@ -19,7 +19,7 @@ use crate::upstream::FreeSlot;
 use crate::upstream::candidates::Candidate;
 
 /// The result of one reserve.
-pub(super) enum Admission {
+pub(super) enum ReserveOutcome {
     Granted(Box<AdmittedRequest>),
     /// Another reserve follows at once.
     Again,
@@ -66,62 +66,51 @@ impl Admitter {
     }
 
     /// Sends at most one reserve.
-    pub(super) async fn admit(
-        &mut self,
-        routed: &mut RoutedRequest,
-        history: &mut History,
-        payer: &mut Payer,
-    ) -> Admission {
+    pub(super) async fn admit(&mut self, dispatch: &mut Dispatch<'_>) -> ReserveOutcome {
         let awaited_slot = self.slot.take();
         let has_reserved = std::mem::replace(&mut self.has_reserved, true);
         if has_reserved
-            && routed.waiter.is_some()
-            && !routed.candidates.is_empty()
-            && let Refresh::Postponed(pause) = Box::pin(self.refresh(routed, history)).await
+            && dispatch.routed.waiter.is_some()
+            && !dispatch.routed.candidates.is_empty()
+            && let Refresh::Postponed(pause) =
+                Box::pin(self.refresh(dispatch.routed, &mut dispatch.history)).await
         {
-            return Admission::Wait(Box::new(Obstacle::Limit(pause)));
+            return ReserveOutcome::Wait(Box::new(Obstacle::Limit(pause)));
         }
-        let Some(candidate) = self.line.choose_next(&mut routed.candidates) else {
-            count_refusal(routed, history, payer);
-            self.finish(routed);
-            return Admission::NoCandidate;
+        let Some(candidate) = self.line.choose_next(&mut dispatch.routed.candidates) else {
+            count_refusal(dispatch);
+            self.finish(dispatch.routed);
+            return ReserveOutcome::NoCandidate;
         };
-        let own = match self.take_estimate(routed, &candidate).await {
+        let own = match self.take_estimate(dispatch.routed, &candidate).await {
             Ok(own) => own,
             Err(refusal) => {
-                return Box::pin(self.follow_up(
-                    routed,
-                    history,
-                    payer,
-                    candidate,
-                    RefusalOrWait::Refused(refusal),
-                ))
-                .await;
+                return Box::pin(self.follow_up(dispatch, candidate, RefusalOrWait::Refused(refusal))).await;
             }
         };
         let mut free = awaited_slot.filter(|slot| slot.is_at(&candidate.upstream));
-        let needs_slot_first = std::mem::take(&mut history.needs_slot_first);
-        if free.is_none() && (needs_slot_first || routed.takes_slot_first(&own, &candidate)) {
+        let needs_slot_first = std::mem::take(&mut dispatch.history.needs_slot_first);
+        if free.is_none() && (needs_slot_first || dispatch.routed.takes_slot_first(&own, &candidate)) {
             free = FreeSlot::try_take(&candidate.upstream);
             if free.is_none() {
-                let turn = own.make_turn(&routed.incoming.policy);
+                let turn = own.make_turn(&dispatch.routed.incoming.policy);
                 self.estimates.push(own);
-                return Admission::Wait(Box::new(Obstacle::Slot(candidate, turn)));
+                return ReserveOutcome::Wait(Box::new(Obstacle::Slot(candidate, turn)));
             }
         }
-        let at_once = free.is_some() && routed.may_start_at_once(&own, &candidate);
-        match routed.reserve(&own, &candidate, at_once, payer.exists()).await {
+        let at_once = free.is_some() && dispatch.routed.may_start_at_once(&own, &candidate);
+        match dispatch.routed.reserve(&own, &candidate, at_once, dispatch.payer.exists()).await {
             Ok((grant, rate_hold)) => {
-                history.was_admitted = true;
-                history.errors.forget_uncounted_refusal();
-                routed.candidates.commit_to(&own.group);
-                self.finish(routed);
-                Admission::Granted(Box::new(AdmittedRequest { own, grant, rate_hold, free }))
+                dispatch.history.was_admitted = true;
+                dispatch.history.errors.forget_uncounted_refusal();
+                dispatch.routed.candidates.commit_to(&own.group);
+                self.finish(dispatch.routed);
+                ReserveOutcome::Granted(Box::new(AdmittedRequest { own, grant, rate_hold, free }))
             }
             Err(not_admitted) => {
                 drop(free);
                 self.estimates.push(own);
-                Box::pin(self.follow_up(routed, history, payer, candidate, not_admitted)).await
+                Box::pin(self.follow_up(dispatch, candidate, not_admitted)).await
             }
         }
     }
@@ -130,28 +119,33 @@ impl Admitter {
     pub(super) async fn wait(
         &mut self,
         obstacle: Box<Obstacle>,
-        routed: &mut RoutedRequest,
-        history: &mut History,
-        payer: &Payer,
+        dispatch: &mut Dispatch<'_>,
         caller: &mut ResponseSender,
     ) -> Result<(), Interruption> {
         match *obstacle {
             Obstacle::Limit(pause) => {
-                routed.candidates.unassign();
-                Box::pin(self.line.pause(pause, routed.services(), &routed.incoming, payer.exists(), caller))
-                    .await
+                dispatch.routed.candidates.unassign();
+                Box::pin(self.line.pause(
+                    pause,
+                    dispatch.routed.services(),
+                    &dispatch.routed.incoming,
+                    dispatch.payer.exists(),
+                    caller,
+                ))
+                .await
             }
             Obstacle::Slot(candidate, turn) => {
                 let began = Instant::now();
                 let SlotWait { slot, waited } =
-                    Box::pin(wait_for_slot(&candidate.upstream, &turn, routed.services(), caller)).await?;
-                history.add_slot_wait(waited);
+                    Box::pin(wait_for_slot(&candidate.upstream, &turn, dispatch.routed.services(), caller))
+                        .await?;
+                dispatch.history.add_slot_wait(waited);
                 match slot {
                     Ok(slot) => self.slot = Some(FreeSlot::from_turn(&candidate.upstream, slot)),
                     Err(error) => {
                         self.line.forget_candidates();
-                        routed.candidates.remove(&candidate);
-                        history.record_busy(&routed.candidates, &candidate, error, began);
+                        dispatch.routed.candidates.remove(&candidate);
+                        dispatch.history.record_busy(&dispatch.routed.candidates, &candidate, error, began);
                     }
                 }
                 Ok(())
@@ -194,36 +188,34 @@ impl Admitter {
     /// Records why a reserve was not admitted, and decides when the next one follows.
     async fn follow_up(
         &mut self,
-        routed: &mut RoutedRequest,
-        history: &mut History,
-        payer: &mut Payer,
+        dispatch: &mut Dispatch<'_>,
         candidate: Candidate,
         not_admitted: RefusalOrWait,
-    ) -> Admission {
+    ) -> ReserveOutcome {
         // This request's reservation for an earlier model may be in the way.
-        if not_admitted.may_be_own_hold() && payer.lower_hold(routed.services()).await {
-            return Admission::Again;
+        if not_admitted.may_be_own_hold() && dispatch.payer.lower_hold(dispatch.routed.services()).await {
+            return ReserveOutcome::Again;
         }
-        let candidates = &mut routed.candidates;
+        let candidates = &mut dispatch.routed.candidates;
         let next = match not_admitted {
             RefusalOrWait::Refused(refusal) => {
-                history.record_refusal(candidates, &candidate.group, refusal);
+                dispatch.history.record_refusal(candidates, &candidate.group, refusal);
                 self.line.plan_after_refusal(candidates)
             }
             RefusalOrWait::Busy(error) => self.line.plan_after_full_quota(candidates, candidate, error),
             RefusalOrWait::Waiting(pause) => self.line.plan_after_pause(candidates, candidate, pause),
         };
         match next {
-            NextReserve::AtOnce => Admission::Again,
-            NextReserve::After(pause) => Admission::Wait(Box::new(Obstacle::Limit(pause))),
+            NextReserve::AtOnce => ReserveOutcome::Again,
+            NextReserve::After(pause) => ReserveOutcome::Wait(Box::new(Obstacle::Limit(pause))),
             NextReserve::Without(full) => {
                 for StoppedCandidate { candidate, since, busy, .. } in full {
                     candidates.remove(&candidate);
                     if let Some(error) = busy {
-                        history.record_busy(candidates, &candidate, error, since);
+                        dispatch.history.record_busy(candidates, &candidate, error, since);
                     }
                 }
-                Admission::Again
+                ReserveOutcome::Again
             }
         }
     }
@@ -236,8 +228,10 @@ impl Admitter {
 
 /// If a refusal has ended the request, the reports on traffic count it. With a payer, the request counts as that row's failure
 /// instead.
-fn count_refusal(routed: &RoutedRequest, history: &mut History, payer: &Payer) {
-    if let Some(uncounted) = history.errors.take_uncounted_refusal().filter(|_| !payer.exists()) {
-        routed.services().admission.count_refusal(&uncounted.refusal, &uncounted.request);
+fn count_refusal(dispatch: &mut Dispatch<'_>) {
+    if let Some(uncounted) =
+        dispatch.history.errors.take_uncounted_refusal().filter(|_| !dispatch.payer.exists())
+    {
+        dispatch.routed.services().admission.count_refusal(&uncounted.refusal, &uncounted.request);
     }
 }

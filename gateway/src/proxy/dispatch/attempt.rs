@@ -7,12 +7,12 @@ use holdfast_client::admission::engine::Execution;
 use tracing::Span;
 
 use super::health::record_health;
-use super::history::History;
 use super::lists::{answer_with_list, is_own_list};
 use super::payer::Payer;
 use super::permit::AttemptPermit;
 use super::round::{FailedAttempt, Round};
 use super::sent_body::fit_to_candidate;
+use super::state::Dispatch;
 use crate::proxy::admit::RoutedRequest;
 use crate::proxy::relay::attempt::{AttemptPosition, Relay};
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
@@ -33,9 +33,7 @@ pub(super) enum Attempt {
 }
 
 pub(super) async fn attempt(
-    routed: &mut RoutedRequest,
-    history: &mut History,
-    payer: &Payer,
+    dispatch: &mut Dispatch<'_>,
     round: &mut Round,
     execution: &Execution,
     permit: AttemptPermit,
@@ -50,12 +48,14 @@ pub(super) async fn attempt(
         {
             return Attempt::NotSent(ReplyTail::Error(caller, error));
         }
-        if is_own_list(routed, round, &permit.candidate, &mut caller).await {
-            return Attempt::Answered(Box::pin(answer_with_list(routed, round, permit, caller)).await);
+        if is_own_list(dispatch.routed, round, &permit.candidate, &mut caller).await {
+            return Attempt::Answered(
+                Box::pin(answer_with_list(dispatch.routed, round, permit, caller)).await,
+            );
         }
     }
-    fit_to_candidate(routed, round, &permit.candidate);
-    let result = send(routed, history, payer, round, execution, &permit.candidate, caller).await;
+    fit_to_candidate(dispatch.routed, round, &permit.candidate);
+    let result = send(dispatch, round, execution, &permit.candidate, caller).await;
     permit.slot.finish(result.ending.actual.get(Unit::Tokens).unwrap_or(round.turn.cost).max(1));
     if let Some(quota) = permit.quota
         && result.was_sent()
@@ -70,9 +70,7 @@ pub(super) async fn attempt(
 }
 
 async fn send(
-    routed: &mut RoutedRequest,
-    history: &mut History,
-    payer: &Payer,
+    dispatch: &mut Dispatch<'_>,
     round: &mut Round,
     execution: &Execution,
     candidate: &Candidate,
@@ -80,18 +78,21 @@ async fn send(
 ) -> AttemptResult {
     let upstream = &candidate.upstream;
     let span = spans::attempt(&upstream.config.name);
-    spans::propagate(&span, &mut routed.incoming.head.headers);
+    spans::propagate(&span, &mut dispatch.routed.incoming.head.headers);
     let began = Instant::now();
-    if round.group.fallback().is_some() || history.sent > 0 {
+    if round.group.fallback().is_some() || dispatch.history.sent > 0 {
         spans::note(|request| {
             request.record("holdfast.model", round.group.name.as_ref().map(|name| name.as_str()));
-            request.record("holdfast.asked_model", round.group.fallback().map(|_| routed.incoming.model()));
+            request.record(
+                "holdfast.asked_model",
+                round.group.fallback().map(|_| dispatch.routed.incoming.model()),
+            );
         });
     }
-    let usual_completion = routed.services().config.requests.completion_tokens;
+    let usual_completion = dispatch.routed.services().config.requests.completion_tokens;
     let stream_charge = StreamCharge::begin(&round.parsed, &round.tally, usual_completion);
-    let is_free = routed.is_free;
-    let mut relay = open_relay(routed, payer, round, candidate);
+    let is_free = dispatch.routed.is_free;
+    let mut relay = open_relay(dispatch.routed, &dispatch.payer, round, candidate);
     let mut result = match &stream_charge {
         Some(charge) => Box::pin(send_stream(&mut relay, upstream, caller, execution, charge)).await,
         None => send_adapted(&mut relay, upstream, caller).await,
@@ -119,11 +120,11 @@ async fn send(
         round.tally.raise_estimate(&mut result.ending, lost);
     }
     if let Some(name) = upstream.label() {
-        routed.services().metrics.count_attempt(name, result.outcome.label());
+        dispatch.routed.services().metrics.count_attempt(name, result.outcome.label());
     }
-    history.sent += 1;
-    if result.outcome != Outcome::Answered || !history.attempts.is_empty() {
-        history.record_attempt(candidate, result.outcome.label(), round.tally.trail.status, began);
+    dispatch.history.sent += 1;
+    if result.outcome != Outcome::Answered || !dispatch.history.attempts.is_empty() {
+        dispatch.history.record_attempt(candidate, result.outcome.label(), round.tally.trail.status, began);
     }
     result
 }

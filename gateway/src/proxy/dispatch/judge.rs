@@ -9,6 +9,7 @@ use super::history::History;
 use super::payer::Payer;
 use super::permit::{AttemptNeeds, AttemptPermit, acquire_permit};
 use super::round::{FailedAttempt, Round, RoundEnd};
+use super::state::Dispatch;
 use super::verdict::{EarlierAttempts, FailureFacts, NextStep, ReplyKind, RoundCost, judge_failure};
 use crate::proxy::admit::RoutedRequest;
 use crate::proxy::relay::outcome::AttemptResult;
@@ -23,18 +24,19 @@ pub(super) enum AfterFailure {
 }
 
 pub(super) async fn judge(
-    routed: &mut RoutedRequest,
-    history: &mut History,
-    payer: &mut Payer,
+    dispatch: &mut Dispatch<'_>,
     round: &mut Round,
     failed: Box<FailedAttempt>,
 ) -> AfterFailure {
-    let verdict = judge_failure(collect_facts(routed, payer, round, &failed), &history.errors);
+    let verdict = judge_failure(
+        collect_facts(dispatch.routed, &dispatch.payer, round, &failed),
+        &dispatch.history.errors,
+    );
     let FailedAttempt { candidate, result: AttemptResult { ending, last, retry_after, .. } } = *failed;
 
     // What it means for the upstream, and for the charge.
     if let Some(reason) = verdict.blame {
-        blame_upstream(&candidate, &routed.incoming.kind, round, reason, retry_after);
+        blame_upstream(&candidate, &dispatch.routed.incoming.kind, round, reason, retry_after);
     }
     round.record_error(&last);
     if ending.estimated {
@@ -54,21 +56,22 @@ pub(super) async fn judge(
         }
         last => return AfterFailure::End(RoundEnd::Failure(last)),
     };
-    history.errors.add_attempt(verdict.ranks_as_primary, verdict.error_kind, reply);
+    dispatch.history.errors.add_attempt(verdict.ranks_as_primary, verdict.error_kind, reply);
     if verdict.cost == RoundCost::ThisAttemptAlone {
-        payer.release(routed, history).await;
+        dispatch.payer.release(dispatch.routed, &dispatch.history).await;
     }
 
     // What it means for the other candidates.
-    if verdict.next == NextStep::Stop || caller.is_closed() || routed.services().cut.is_cancelled() {
-        routed.candidates.clear();
+    if verdict.next == NextStep::Stop || caller.is_closed() || dispatch.routed.services().cut.is_cancelled() {
+        dispatch.routed.candidates.clear();
     } else if verdict.next == NextStep::Retry
-        && let Some(pause) = routed.candidates.retry(candidate, retry_after)
-        && let Err(interruption) = wait_for(tokio::time::sleep(pause), routed.services(), &mut caller).await
+        && let Some(pause) = dispatch.routed.candidates.retry(candidate, retry_after)
+        && let Err(interruption) =
+            wait_for(tokio::time::sleep(pause), dispatch.routed.services(), &mut caller).await
     {
-        history.record_setback(interruption.into(), routed);
+        dispatch.history.record_setback(interruption.into(), dispatch.routed);
     }
-    prepare_next(routed, history, round, caller).await
+    prepare_next(dispatch.routed, &mut dispatch.history, round, caller).await
 }
 
 fn collect_facts(

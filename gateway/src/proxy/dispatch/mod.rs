@@ -10,6 +10,7 @@
 //! | --- | --- |
 //! | `admit`, `start`, `attempt`, `judge`, `settle`, `task` | the steps, and the task that runs them |
 //! | `lists`, `sent_body`, `health` | parts of an attempt |
+//! | `state` | what the steps share |
 //! | `payer`, `permit` | the earlier round that pays; room in a quota, and a slot |
 //! | `round` | the state of a round |
 //! | `history`, `verdict` | what has happened so far; what follows a failure |
@@ -28,12 +29,13 @@ mod round;
 mod sent_body;
 mod settle;
 mod start;
+mod state;
 mod task;
 mod verdict;
 
 use std::sync::Arc;
 
-use self::admit::{Admission, Admitter};
+use self::admit::{Admitter, ReserveOutcome};
 use self::attempt::{Attempt, attempt};
 use self::history::History;
 use self::judge::{AfterFailure, judge};
@@ -41,6 +43,7 @@ use self::payer::Payer;
 use self::round::{RoundEnd, keep_running};
 use self::settle::{Settlement, give_up, settle};
 use self::start::{Start, start};
+use self::state::Dispatch;
 use self::task::{ResponseHandle, TaskSwitch};
 use super::admit::{RoutedRequest, read_request};
 use super::receive::parse::RawRequest;
@@ -76,40 +79,39 @@ async fn run(
     mut task: TaskSwitch,
     _key_guard: Option<KeyGuard>,
 ) {
-    let routed = &mut *routed;
-    let history = &mut History::default();
-    let payer = &mut Payer::default();
+    let dispatch =
+        &mut Dispatch { routed: &mut routed, history: History::default(), payer: Payer::default() };
     loop {
-        let admitted = match admitter.admit(routed, history, payer).await {
-            Admission::Granted(admitted) => admitted,
-            Admission::Again => continue,
-            Admission::NoCandidate => break,
-            Admission::Wait(obstacle) => {
-                match admitter.wait(obstacle, routed, history, payer, &mut caller).await {
-                    Ok(()) => continue,
-                    Err(interruption) => break history.record_setback(interruption.into(), routed),
+        let admitted = match admitter.admit(dispatch).await {
+            ReserveOutcome::Granted(admitted) => admitted,
+            ReserveOutcome::Again => continue,
+            ReserveOutcome::NoCandidate => break,
+            ReserveOutcome::Wait(obstacle) => match admitter.wait(obstacle, dispatch, &mut caller).await {
+                Ok(()) => continue,
+                Err(interruption) => {
+                    break dispatch.history.record_setback(interruption.into(), dispatch.routed);
                 }
-            }
+            },
         };
         // From here on the request holds something, so it must end in order even if the caller hangs up.
         task.detach(&admitted).await;
-        let (mut round, execution, mut permit) = match start(routed, history, admitted, &mut caller).await {
-            Start::Running(round, execution, permit) => (round, execution, permit),
-            Start::Cancelled(setback) => {
-                history.record_setback(setback, routed);
-                continue;
-            }
-        };
-        let running = keep_running(routed.services(), &execution);
+        let (mut round, execution, mut permit) =
+            match start(dispatch.routed, &mut dispatch.history, admitted, &mut caller).await {
+                Start::Running(round, execution, permit) => (round, execution, permit),
+                Start::Cancelled(setback) => {
+                    dispatch.history.record_setback(setback, dispatch.routed);
+                    continue;
+                }
+            };
+        let running = keep_running(dispatch.routed.services(), &execution);
         let attempts = async {
             loop {
-                let failed =
-                    match attempt(routed, history, payer, &mut round, &execution, permit, caller).await {
-                        Attempt::Answered(last) => break RoundEnd::Answer(last),
-                        Attempt::NotSent(last) => break RoundEnd::Failure(last),
-                        Attempt::Failed(failed) => failed,
-                    };
-                (permit, caller) = match judge(routed, history, payer, &mut round, failed).await {
+                let failed = match attempt(dispatch, &mut round, &execution, permit, caller).await {
+                    Attempt::Answered(last) => break RoundEnd::Answer(last),
+                    Attempt::NotSent(last) => break RoundEnd::Failure(last),
+                    Attempt::Failed(failed) => failed,
+                };
+                (permit, caller) = match judge(dispatch, &mut round, failed).await {
                     AfterFailure::NextAttempt(permit, caller) => (*permit, caller),
                     AfterFailure::End(end) => break end,
                 };
@@ -119,10 +121,10 @@ async fn run(
             end = attempts => end,
             never = running => match never {},
         };
-        caller = match settle(routed, history, payer, round, execution, end).await {
+        caller = match settle(dispatch, round, execution, end).await {
             Settlement::Final => return,
             Settlement::PassedOn(caller) => caller,
         };
     }
-    give_up(routed, history, payer, caller).await;
+    give_up(dispatch, caller).await;
 }

@@ -8,8 +8,8 @@ use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::ids::ModelName;
 
 use super::history::History;
-use super::payer::Payer;
 use super::round::{Round, RoundEnd};
+use super::state::Dispatch;
 use super::verdict::{PayingRound, choose_payer};
 use crate::metrics::Fallback;
 use crate::proxy::admit::RoutedRequest;
@@ -27,44 +27,44 @@ pub(super) enum Settlement {
 
 /// Ends a round.
 pub(super) async fn settle(
-    routed: &mut RoutedRequest,
-    history: &History,
-    payer: &mut Payer,
+    dispatch: &mut Dispatch<'_>,
     round: Box<Round>,
     execution: Execution,
     end: RoundEnd,
 ) -> Settlement {
     match end {
         RoundEnd::Answer(last) => {
-            payer.release(routed, history).await;
-            settle_answer(routed, history, round, execution, last).await;
+            dispatch.payer.release(dispatch.routed, &dispatch.history).await;
+            settle_answer(dispatch.routed, &dispatch.history, round, execution, last).await;
             Settlement::Final
         }
         RoundEnd::Failure(last) => {
-            Box::pin(settle_failure(routed, history, payer, round, execution, last)).await;
+            Box::pin(settle_failure(dispatch, round, execution, last)).await;
             Settlement::Final
         }
         RoundEnd::NextGroup(caller) => {
-            Box::pin(pass_on(routed, history, payer, round, execution)).await;
+            Box::pin(pass_on(dispatch, round, execution)).await;
             Settlement::PassedOn(caller)
         }
     }
 }
 
 /// Ends a request that cannot start another round.
-pub(super) async fn give_up(
-    routed: &mut RoutedRequest,
-    history: &mut History,
-    payer: &mut Payer,
-    caller: ResponseSender,
-) {
-    let last = history.errors.reply_to(caller);
-    if let Some(kept) = payer.take() {
-        return Box::pin(charge_failure(routed, history, kept.round, kept.execution, last)).await;
+pub(super) async fn give_up(dispatch: &mut Dispatch<'_>, caller: ResponseSender) {
+    let last = dispatch.history.errors.reply_to(caller);
+    if let Some(kept) = dispatch.payer.take() {
+        return Box::pin(charge_failure(
+            dispatch.routed,
+            &dispatch.history,
+            kept.round,
+            kept.execution,
+            last,
+        ))
+        .await;
     }
     // `proxy::forward` counts the errors that come before the first admission.
-    if history.was_admitted {
-        count_outcome(routed.services(), history, &last);
+    if dispatch.history.was_admitted {
+        count_outcome(dispatch.routed.services(), &dispatch.history, &last);
     }
     // A provider's own response costs a request, so it always has a payer.
     if let ReplyTail::Error(caller, error) = last {
@@ -117,40 +117,34 @@ async fn settle_answer(
 
 /// Ends a request whose last round has no answer.
 async fn settle_failure(
-    routed: &mut RoutedRequest,
-    history: &History,
-    payer: &mut Payer,
+    dispatch: &mut Dispatch<'_>,
     mut round: Box<Round>,
     execution: Execution,
     last: ReplyTail,
 ) {
     round.end_unanswered();
-    if choose_payer(payer.cost(), round.ending) == PayingRound::Earlier
-        && let Some(kept) = payer.take()
+    if choose_payer(dispatch.payer.cost(), round.ending) == PayingRound::Earlier
+        && let Some(kept) = dispatch.payer.take()
     {
         round.tally.trail.mark(Mark::PassedOn);
-        round.book_as_free(execution, routed, history).await;
+        round.book_as_free(execution, dispatch.routed, &dispatch.history).await;
         drop(round);
-        return charge_failure(routed, history, kept.round, kept.execution, last).await;
+        return charge_failure(dispatch.routed, &dispatch.history, kept.round, kept.execution, last).await;
     }
-    payer.release(routed, history).await;
-    charge_failure(routed, history, round, execution, last).await;
+    dispatch.payer.release(dispatch.routed, &dispatch.history).await;
+    charge_failure(dispatch.routed, &dispatch.history, round, execution, last).await;
 }
 
 /// Leaves a round without an answer, since the request goes on under another reservation.
-async fn pass_on(
-    routed: &RoutedRequest,
-    history: &History,
-    payer: &mut Payer,
-    mut round: Box<Round>,
-    execution: Execution,
-) {
+async fn pass_on(dispatch: &mut Dispatch<'_>, mut round: Box<Round>, execution: Execution) {
     round.end_unanswered();
-    match choose_payer(payer.cost(), round.ending) {
-        PayingRound::This => payer.replace(round, execution, routed, history).await,
+    match choose_payer(dispatch.payer.cost(), round.ending) {
+        PayingRound::This => {
+            dispatch.payer.replace(round, execution, dispatch.routed, &dispatch.history).await
+        }
         PayingRound::Earlier | PayingRound::Neither => {
             round.tally.trail.mark(Mark::PassedOn);
-            round.book_as_free(execution, routed, history).await;
+            round.book_as_free(execution, dispatch.routed, &dispatch.history).await;
         }
     }
 }
