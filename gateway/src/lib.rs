@@ -18,7 +18,6 @@
 //! - `explain` asks what it would decide.
 //! - `identity` looks up credentials and people.
 //! - `registry` reads and writes its entries.
-//! - `review` reads tenants, keys and balances for its warnings.
 //!
 //! | floor | |
 //! | --- | --- |
@@ -28,7 +27,7 @@
 //! | `explain` | what would become of a request, for the admin API and the command line |
 //! | `identity`, `upstream` | who calls; the servers that requests go to |
 //! | `answer`, `forecast`, `registry` | errors and quota headers; the likely tokens of a request; stored work that all gateways know |
-//! | `config`, `metrics`, `review` | what operators set, what they see, and what cannot work in their plans |
+//! | `config`, `metrics` | what operators set, and what they see |
 //! | [`llm`] | the providers' APIs, without I/O |
 //! | `spans` | the stages of a request, for the access log and for traces |
 //! | `idempotency_key`, `large_work`, `lazy_timeout`, `trace_id` | small tools |
@@ -92,7 +91,6 @@ pub mod llm;
 mod metrics;
 mod proxy;
 mod registry;
-pub mod review;
 mod serve;
 pub mod spans;
 mod trace_id;
@@ -105,5 +103,5 @@ pub use config::{
 };
 use holdfast_client::admission::engine::tools::clock::unix_ms;
 pub use holdfast_client::admission::{NoReceipts, OperationReceipts};
-pub use llm::{Dialect, estimator_digest, satisfies_estimator};
+pub use llm::{Dialect, describe_for_review, estimator_digest, satisfies_estimator};
 pub use serve::{Gateway, JournalError, Readiness, Reloader, ServeError};

@@ -2,9 +2,9 @@
 //! caller, the credential or the tenant.
 
 use holdfast_client::{Client, Labels, SentLabels, v1};
-pub use holdfast_gateway::review::if_there;
 use holdfast_ledger::Plan;
 use holdfast_proto::convert::labels::encode_labels;
+pub use holdfast_review::if_there;
 
 use crate::calls;
 use crate::failure::{Failure, Outcome};

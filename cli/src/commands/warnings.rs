@@ -1,6 +1,6 @@
 //! Warnings of commands that have succeeded.
 
-pub use holdfast_gateway::review::unknown_tenant;
+pub use holdfast_review::unknown_tenant;
 use serde::Serialize;
 use serde_json::{Map, Value};
 

@@ -219,7 +219,7 @@ async fn activate_plan(client: &Client, plan: FirstPlan) -> Outcome<Option<u64>>
         }
     };
     let next = holdfast_proto::v1::plan_ref::Plan::Document(document.clone());
-    let replacement = holdfast_gateway::review::ReplacementWarnings::find(client, next).await;
+    let replacement = holdfast_review::ReplacementWarnings::find(client, next).await;
     plan::publish(client, &document, None, false).await.map_err(|failure| match failure.reason {
         Some(ErrorReason::Destructive) => failure.advise(
             "Start without --plan and --sample, which keeps the active plan, and then use `holdfast plan apply FILE --force`.",

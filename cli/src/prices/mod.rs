@@ -24,7 +24,7 @@ use holdfast_ledger::limits::SERVICE_TIER_BYTES_MAX;
 use serde_json::value::RawValue;
 
 pub use choose::{Choice, check_pattern, check_provider, choose, drop_excess_models};
-pub use holdfast_gateway::review::edit::write_word;
+pub use holdfast_review::edit::write_word;
 pub use holdfast_spreadsheet::Decimal;
 pub use lite_llm_fields::is_price;
 pub use merge::{merge_by_upstream, merge_prices};

@@ -7,7 +7,7 @@ use holdfast_ledger::limits::SURCHARGE_PERCENT_MAX;
 use holdfast_ledger::plan::{Conditions, pattern_of};
 use holdfast_proto::money::short_decimal;
 
-use holdfast_gateway::review::edit::{with_entries, write_word};
+use holdfast_review::edit::{with_entries, write_word};
 use holdfast_yaml::{Limits, read_strict};
 
 use super::Model;

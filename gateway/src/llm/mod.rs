@@ -77,3 +77,14 @@ pub(crate) use stored::{IdFields, LinkedPrompt, Links};
 pub use stream::Seen;
 pub use usage::Usage;
 pub(crate) use verdict::{ExpectedFormat, Verdict};
+
+/// What the review of a plan must know about gateways of this release.
+pub fn describe_for_review() -> holdfast_review::GatewayFacts {
+    holdfast_review::GatewayFacts {
+        routes: APIS.iter().flat_map(|api| api.paths).map(|path| path.route).collect(),
+        price_options: &KNOWN_OPTIONS,
+        estimator_digest: estimator_digest(),
+        satisfies_estimator,
+        used_tokens_max: crate::limits::USED_TOKENS_MAX,
+    }
+}

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_gateway::review::edit::with_entries;
 use holdfast_proto::ledger::plan::Plan;
+use holdfast_review::edit::with_entries;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 

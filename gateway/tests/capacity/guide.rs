@@ -1,8 +1,8 @@
 //! The examples of docs/guides/capacity.md. The tests of rates and quotas take their plans from that page.
 
 use holdfast_client::v1;
-use holdfast_gateway::review::Review;
 use holdfast_gateway::{Dialect, GatewayConfig};
+use holdfast_review::Review;
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 
@@ -93,7 +93,11 @@ pub async fn begin_turn(gateway: &RunningGateway, user: u32, turn: &Value) -> hy
 
 fn list_warnings(limits: &str) -> Vec<String> {
     let review = Review::of(&plan("    execution_max: { tokens: 2_000_000 }\n", limits)).unwrap();
-    review.warnings().into_iter().map(|warning| warning.path).collect()
+    review
+        .warnings(&holdfast_gateway::describe_for_review())
+        .into_iter()
+        .map(|warning| warning.path)
+        .collect()
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! `holdfast disputed`: lists disputed usage, and lets an operator confirm or void it.
 
 use holdfast_client::{CallError, Client, ErrorReason};
-use holdfast_gateway::review::twins;
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{ActorName, ReservationId, TenantId};
 use holdfast_proto::convert::labels::tenant_flag;
 use holdfast_proto::json;
 use holdfast_proto::v1;
+use holdfast_review::twins;
 use serde_json::json;
 
 use super::CALLS_AT_ONCE;

@@ -8,13 +8,13 @@ use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::tools::misplaced_keys::check_model_is_no_key;
 use holdfast_client::{Client, Key, SentLabels, Unit, v1};
 use holdfast_gateway::explain::{Knowledge, Prediction, Trial};
-use holdfast_gateway::review::if_there;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{CredentialId, ModelName, RegionName, RouteName, TenantId, UpstreamName, UserId};
 use holdfast_ledger::plan::Plan;
 use holdfast_proto::json;
 use holdfast_proto::words::Word;
+use holdfast_review::if_there;
 
 use crate::calls::{self, read_active_plan};
 use crate::commands::access::key;

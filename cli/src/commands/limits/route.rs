@@ -2,11 +2,11 @@
 
 use holdfast_client::admission::engine::policy::list_freeze_scopes;
 use holdfast_client::{CallError, Client, Labels};
-use holdfast_gateway::review::effects::{warn_after_unfreeze, warn_of_freeze};
 use holdfast_ledger::command::{Freeze, Unfreeze};
 use holdfast_ledger::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
 use holdfast_ledger::record::FreezeScope;
 use holdfast_proto::json;
+use holdfast_review::effects::{warn_after_unfreeze, warn_of_freeze};
 
 use crate::calls::{self, named_actor};
 use crate::commands::labels::LabelArgs;

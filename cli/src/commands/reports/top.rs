@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use holdfast_client::{Client, Labels, v1};
-use holdfast_gateway::review::twins;
 use holdfast_ledger::plan::{Level, Limit, Plan};
 use holdfast_proto::figures::main_limit;
 use holdfast_proto::json;
+use holdfast_review::twins;
 use serde_json::Value;
 
 use crate::calls::{self, read_active_plan};

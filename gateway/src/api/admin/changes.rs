@@ -21,7 +21,7 @@ use super::call::{Call, page};
 use super::fields::{self, LabelValues, Name, Quantity, Subject, instant_ms, name};
 use super::problem::{Answer, Problem};
 use crate::limits::RECORD_PAGE_TIME;
-use crate::review::{effects, gains};
+use holdfast_review::{effects, gains};
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
@@ -75,7 +75,7 @@ pub(super) async fn set_amount(call: &Call, body: NewAmount) -> Answer<Changed> 
     let mut changed = change_amount(call, subject.clone(), Some(amount)).await?;
     // A subject may stand for many balances. Then there is no answer.
     let after = call.client.preview_change(&subject, None).await.ok().and_then(|answer| answer.quota);
-    let too_high = crate::review::above_a_wider_budget(&call.client, &plan, &subject, amount).await;
+    let too_high = holdfast_review::above_a_wider_budget(&call.client, &plan, &subject, amount).await;
     changed.warning = effects::warn_of_amount(&plan, &subject)
         .or_else(|| effects::warn_of_period(&plan, &after?))
         .or(too_high);

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use super::call::Call;
 use super::fields::{Name, optional_name};
 use super::problem::Answer;
-use crate::review::{KeyFile, KeyRow};
+use holdfast_review::{KeyFile, KeyRow};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -21,7 +21,7 @@ use super::fields::{self, LabelValues, Name, Quantities, RoleName, instant_ms, n
 use super::problem::{Answer, Problem};
 use super::reply::CreatedReply;
 use crate::api::quota::outcome_unknown;
-use crate::review::{effects, twins};
+use holdfast_review::{effects, twins};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -176,7 +176,7 @@ pub(super) async fn create(call: &Call, body: NewKey) -> Answer<CreatedReply<Sto
     let mut warnings = twins::warn_of_key(&call.client, &key).await;
     let plan = call.plan().await.ok().flatten().map(|(_, plan)| plan);
     if let Some(plan) = &plan {
-        let about_budgets = crate::review::about_new_key(&call.client, plan, &key).await;
+        let about_budgets = holdfast_review::about_new_key(&call.client, plan, &key).await;
         warnings.extend(about_budgets.into_iter().take(1));
     }
     let issued = issue(call, &key).await?;

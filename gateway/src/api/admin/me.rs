@@ -153,7 +153,7 @@ pub(super) async fn get(call: &Call) -> Answer<Me> {
 
 fn has_models(call: &Call, plan: Option<&Arc<Plan>>) -> bool {
     match plan {
-        Some(plan) if crate::review::is_for_ordinary_api(plan) => false,
+        Some(plan) if holdfast_review::is_for_ordinary_api(plan) => false,
         Some(plan) if plan.prices.is_some() => true,
         _ => has_provider(call),
     }

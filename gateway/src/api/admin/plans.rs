@@ -18,8 +18,8 @@ use super::effect::{Stopped, list_stopped_balances};
 use super::fields::optional_name;
 use super::problem::{Answer, Problem, allow_not_found};
 use super::reply::TaggedReply;
-use crate::review::edit::{write_value, write_word};
-use crate::review::{ReplacementWarnings, Review, problems};
+use holdfast_review::edit::{write_value, write_word};
+use holdfast_review::{ReplacementWarnings, Review, problems};
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
@@ -82,7 +82,12 @@ pub(super) struct PlanDocument {
 
 pub(super) async fn check(_: &Call, PlanDocument { document }: PlanDocument) -> Answer<PlanCheck> {
     let (problems, warnings) = run_blocking(move || {
-        (problems(&document), Review::of(&document).map(|review| review.warnings()).unwrap_or_default())
+        (
+            problems(&document),
+            Review::of(&document)
+                .map(|review| review.warnings(&crate::describe_for_review()))
+                .unwrap_or_default(),
+        )
     })
     .await?;
     Ok(PlanCheck::of(&problems, &warnings))

@@ -22,7 +22,7 @@ use super::fields::{self, Name, Quantity, name, optional_name};
 use super::problem::{Answer, Problem, allow_not_found};
 use super::reply::TaggedReply;
 use crate::api::quota::outcome_unknown;
-use crate::review::{effects, gains, twins};
+use holdfast_review::{effects, gains, twins};
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use holdfast_client::Client;
-use holdfast_gateway::review::{KEY_FILE_BYTES_MAX, KeyFile, KeyRow};
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::plan::Plan;
 use holdfast_proto::csv::put_text;
+use holdfast_review::{KEY_FILE_BYTES_MAX, KeyFile, KeyRow};
 use serde::Serialize;
 
 use crate::calls::{self, named_actor, read_active_plan};

@@ -11,13 +11,13 @@ mod list;
 use std::collections::BTreeMap;
 
 use holdfast_client::{CallError, Client, ErrorReason, IssuedKey, Key, KeyError, v1};
-use holdfast_gateway::review::twins;
 use holdfast_ledger::command::RemoveCredential;
 use holdfast_ledger::credential::{Holder, KeyOptions};
 use holdfast_ledger::ids::{CredentialId, TenantId, UserId};
 use holdfast_ledger::labels::KEY;
 use holdfast_ledger::plan::{LabelSource, Plan};
 use holdfast_proto::json;
+use holdfast_review::twins;
 
 use self::budget::Budget;
 use crate::calls::{self, named_actor, read_active_plan};
@@ -192,7 +192,7 @@ async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome
     key.amounts = amounts;
     key.expires_at_ms = calls::ledger_time_after(client, create.expires_in).await;
     if let Some(plan) = money.plan() {
-        warnings.extend(holdfast_gateway::review::about_new_key(client, plan, &key).await);
+        warnings.extend(holdfast_review::about_new_key(client, plan, &key).await);
     }
     warnings.extend(twins::warn_of_key(client, &key).await);
     issue(settings, client, &key, &money, &warnings).await
@@ -279,8 +279,7 @@ async fn issue(
         amounts?: Some(BTreeMap::from_iter(amounts)).filter(|amounts| !amounts.is_empty()),
     };
     let mut warnings = warnings.to_vec();
-    warnings
-        .extend(holdfast_gateway::review::effects::warn_of_stopped_key(client, money.plan(), &key.id).await);
+    warnings.extend(holdfast_review::effects::warn_of_stopped_key(client, money.plan(), &key.id).await);
     // Standard output has the secret only, for scripts.
     warnings::show(settings, object, &warnings, || format!("{secret}\n"))?;
     if !settings.output.is_json() {

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{CallError, Client, v1};
-use holdfast_gateway::review::effects::find_counted_name;
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
+use holdfast_review::effects::find_counted_name;
 
 use super::Observations;
 use super::findings::Findings;

@@ -1,7 +1,7 @@
 //! The check of `holdfast doctor` for records, amounts, keys and freezes that name something which the plan lacks.
 
-use holdfast_gateway::review::{describe_orphans, if_there};
 use holdfast_ledger::Plan;
+use holdfast_review::{describe_orphans, if_there};
 
 use super::Observations;
 use super::findings::Findings;

@@ -2,11 +2,11 @@
 //! states that each one used either what it had reserved, or nothing.
 
 use holdfast_client::Client;
-use holdfast_gateway::review::twins;
 use holdfast_ledger::command::ResolveUnknown;
 use holdfast_ledger::ids::{ActorName, GatewayName};
 use holdfast_ledger::unit::{Amounts, Unit};
 use holdfast_proto::v1;
+use holdfast_review::twins;
 use serde_json::json;
 
 use super::{decode_receipt, has_ended, next_page_start, started};
@@ -136,7 +136,7 @@ async fn warn_of_unknown_gateway(settings: &Settings, name: &GatewayName) -> Opt
     let gateways = Programs::ask(settings, &RollCall::take(settings).await.ok()?).await.ok()?.all.gateways;
     let known = Vec::from_iter(gateways.iter().map(|gateway| gateway.name.as_str()));
     let advice =
-        if known.is_empty() { String::new() } else { format!("; the members know {}", known.join(", ")) };
+        if known.is_empty() { String::new() } else { format!("; the nodes know {}", known.join(", ")) };
     (!known.contains(&name.as_str()))
         .then(|| format!("no gateway named {name} is known, and none has open reservations{advice}"))
 }

@@ -4,9 +4,9 @@
 use std::iter::once_with;
 
 use holdfast_client::v1;
-use holdfast_gateway::review::effects::why_no_effect;
 use holdfast_ledger::plan::Override;
 use holdfast_proto::json;
+use holdfast_review::effects::why_no_effect;
 use serde_json::{Map, Value};
 
 use super::read_entry;

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use holdfast_client::{CallError, Client, v1};
-use holdfast_gateway::review::effects::warn_of_amount;
-use holdfast_gateway::review::effects::warn_of_period;
-use holdfast_gateway::review::{above_a_wider_budget, gains};
 use holdfast_ledger::labels::{LineageId, SetAmount};
 use holdfast_ledger::plan::{Level, Override, Plan};
 use holdfast_proto::convert::labels::subject_flags;
 use holdfast_proto::json;
+use holdfast_review::effects::warn_of_amount;
+use holdfast_review::effects::warn_of_period;
+use holdfast_review::{above_a_wider_budget, gains};
 
 use super::read_own_amounts;
 use crate::calls::{self, named_actor, read_plan_if_allowed};

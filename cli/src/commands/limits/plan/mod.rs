@@ -11,12 +11,12 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use holdfast_client::{Client, ErrorReason};
-use holdfast_gateway::review::{ReplacementWarnings, Review};
-pub use holdfast_gateway::review::{problems, with_lookalikes};
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::plan::{Plan, PlanError};
 use holdfast_proto::json;
 use holdfast_proto::v1;
+use holdfast_review::{ReplacementWarnings, Review};
+pub use holdfast_review::{problems, with_lookalikes};
 use serde_json::{Map, Value, json};
 
 use crate::calls::{self, actor};
@@ -175,7 +175,10 @@ fn remarks(
     replacement: &ReplacementWarnings,
 ) -> (Map<String, Value>, String) {
     let review = Review::of(document);
-    let mut warnings = review.as_ref().map(Review::warnings).unwrap_or_default();
+    let mut warnings = review
+        .as_ref()
+        .map(|review| review.warnings(&holdfast_gateway::describe_for_review()))
+        .unwrap_or_default();
     warnings
         .extend(review.iter().zip(replaced).flat_map(|(review, before)| review.list_edit_warnings(before)));
     let notes = notes::notes(document);

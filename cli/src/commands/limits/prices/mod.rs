@@ -12,11 +12,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::strip_date;
-use holdfast_gateway::review::edit::without_entries;
 use holdfast_ledger::Plan;
 use holdfast_ledger::limits::{PLAN_BYTES_MAX, PRICES_PER_PLAN_MAX};
 use holdfast_ledger::plan::{Price, PriceBook, pattern_of};
 use holdfast_ledger::rules::{DATED_PRICES, RULES_VERSION_MAX};
+use holdfast_review::edit::without_entries;
 use serde_json::json;
 
 use self::own::Ownership;

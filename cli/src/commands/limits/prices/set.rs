@@ -5,10 +5,10 @@ use std::num::NonZeroU32;
 use std::path::Path;
 
 use holdfast_client::admission::engine::policy::{ModelSettings, resolve};
-use holdfast_gateway::review::Review;
 use holdfast_ledger::ids::ModelName;
 use holdfast_ledger::{Plan, Unit};
 use holdfast_proto::json;
+use holdfast_review::Review;
 
 use super::Target;
 use crate::calls;

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_gateway::review::{ReplacementWarnings, Review};
 use holdfast_ledger::plan::PlanError;
 use holdfast_proto::v1::plan_ref::Plan as Ref;
 use holdfast_proto::{json, v1};
+use holdfast_review::{ReplacementWarnings, Review};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
 

@@ -1,11 +1,11 @@
 //! `holdfast tenant close` and `holdfast tenant reopen`.
 
 use holdfast_client::{Client, CloseError};
-use holdfast_gateway::review::effects::warn_of_dry_runs;
-use holdfast_gateway::review::twins;
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::record::FreezeScope;
 use holdfast_proto::json;
+use holdfast_review::effects::warn_of_dry_runs;
+use holdfast_review::twins;
 
 use crate::calls::{self, named_actor, read_active_plan};
 use crate::commands::warnings;

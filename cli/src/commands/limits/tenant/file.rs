@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use holdfast_client::{Client, Labels, v1};
-use holdfast_gateway::review::{gains, twins};
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::plan::{Override, Plan, TenantRecord};
 use holdfast_ledger::record::{Lane, LineageKey};
 use holdfast_proto::convert::labels::subject_flags;
 use holdfast_proto::json;
+use holdfast_review::{gains, twins};
 use serde_json::{Value, json};
 
 use super::{extract_record, hidden_text, label, printed_record};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::{Client, Labels, v1};
-use holdfast_gateway::review::twins;
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::labels::SetTenantLabels;
 use holdfast_proto::json;
+use holdfast_review::twins;
 
 use crate::calls::{self, named_actor, read_active_plan};
 use crate::commands::labels::{from_pairs, if_there};

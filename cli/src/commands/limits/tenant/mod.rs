@@ -12,10 +12,10 @@ use std::iter::once_with;
 use std::ops::Bound;
 
 use holdfast_client::{CallError, Client};
-use holdfast_gateway::review::{gains, twins};
 use holdfast_ledger::plan::{Override, Plan, TenantRecord};
 use holdfast_proto::json;
 use holdfast_proto::{ErrorReason, v1};
+use holdfast_review::{gains, twins};
 use serde_json::{Map, Value};
 
 use crate::calls::{self, actor};

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use holdfast_client::{CallError, Client};
-use holdfast_gateway::review::{gains, twins};
 use holdfast_ledger::ids::{LimitId, TierId};
 use holdfast_ledger::plan::{Override, TenantRecord};
 use holdfast_proto::json;
 use holdfast_proto::{ErrorReason, v1};
+use holdfast_review::{gains, twins};
 
 use super::{entries_text, entry_document, file, hidden_text, list_gains};
 use crate::calls::{self, actor};
@@ -122,9 +122,7 @@ async fn change(settings: &Settings, client: &Client, args: &Args) -> Outcome {
     {
         let mut kept = record.clone();
         kept.overrides.retain(|limit, _| !named_limits.contains(limit));
-        warnings.extend(
-            holdfast_gateway::review::effects::warn_of_tier(client, &plan, &args.tenant, &kept).await,
-        );
+        warnings.extend(holdfast_review::effects::warn_of_tier(client, &plan, &args.tenant, &kept).await);
     }
     warnings::show(settings, document, &warnings, || {
         let what = format!("the record of {}", args.tenant);

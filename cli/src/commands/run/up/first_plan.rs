@@ -24,8 +24,7 @@ pub async fn publish(client: &Client, chosen: Option<PlanKind>) -> Result<PlanKi
     let list = client.plans().await?;
     if !list.plans.is_empty() {
         let document = client.plan(None).await?.document;
-        let is_for_api =
-            Plan::parse(&document).is_ok_and(|plan| holdfast_gateway::review::is_for_ordinary_api(&plan));
+        let is_for_api = Plan::parse(&document).is_ok_and(|plan| holdfast_review::is_for_ordinary_api(&plan));
         let active = if is_for_api { PlanKind::Api } else { PlanKind::Llm };
         if chosen.is_none_or(|chosen| chosen == active) {
             return Ok(active);

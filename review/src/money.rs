@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_client::admission::engine::policy::{ModelSettings, resolve};
 use holdfast_proto::ledger::plan::{Limit, PlanError, PriceBook};
 use holdfast_proto::ledger::unit::Unit;
 use holdfast_proto::money::short_decimal;
@@ -11,7 +12,6 @@ use holdfast_yaml::Node;
 
 use super::Review;
 use super::requests::{name_of, prefix_of};
-use crate::llm::ModelResolver;
 
 /// The keys of a limit that are amounts of its unit.
 const AMOUNTS: [&str; 5] = ["limit", "amount", "burst", "carry_over", "overdraft_max"];
@@ -90,7 +90,9 @@ impl Review {
         let mut reported_models = BTreeSet::new();
         for (tier, rewrite) in [("light", &degrade.light), ("heavy", &degrade.heavy)] {
             for model in rewrite.models.iter().map(|(_, model)| model.as_str()) {
-                if book.resolve(model).price.is_none() && reported_models.insert(model) {
+                if resolve(book, &ModelSettings::default(), model).price.is_none()
+                    && reported_models.insert(model)
+                {
                     let problem = format!(
                         "{model:?} has no price, so {} counts a degraded request at the price of the model that it asked for",
                         first_limit.id
@@ -106,7 +108,8 @@ impl Review {
 /// Whether any model that the example stands for has a price.
 fn has_a_price(book: &PriceBook, model: &str) -> bool {
     let has_narrower = |prefix: &str| book.models.keys().any(|pattern| name_of(pattern).starts_with(prefix));
-    book.resolve(model).price.is_some() || prefix_of(model).is_some_and(has_narrower)
+    resolve(book, &ModelSettings::default(), model).price.is_some()
+        || prefix_of(model).is_some_and(has_narrower)
 }
 
 /// Collects the values that are not mappings, each with its key path from the root.

@@ -81,7 +81,7 @@ pub fn write_word(text: &str) -> String {
 }
 
 /// A value such as `2.50 USD` or `80%`, in quotes if YAML needs them.
-pub(crate) fn write_value(text: &str) -> String {
+pub fn write_value(text: &str) -> String {
     let is_plain = text.starts_with(|first: char| first.is_ascii_digit())
         && !text.ends_with(' ')
         && text.chars().all(|one| one.is_ascii_alphanumeric() || " ._%".contains(one));

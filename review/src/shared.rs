@@ -7,12 +7,11 @@ use holdfast_proto::ledger::unit::Unit;
 use super::labels::has_audience_of;
 use super::requests::Example;
 use super::{Review, format_first_names};
-use crate::limits::USED_TOKENS_MAX;
 
 impl Review {
     /// Warns if nothing protects this shared limit. The ledger keeps implausible usage away from shared limits
     /// (*disputes* it) only if the usage exceeds a maximum of the route, or the amount of a narrower limit.
-    pub(super) fn check_shared_limit(&self, limit: &Limit) -> Option<PlanError> {
+    pub(super) fn check_shared_limit(&self, limit: &Limit, used_tokens_max: u64) -> Option<PlanError> {
         let plan = &self.plan;
         let unit = limit.unit;
         let has_users = plan.limits.iter().any(|limit| limit.scope.level == Level::User);
@@ -63,7 +62,7 @@ impl Review {
         );
         if limit.is_rate() {
             problem.push_str(&format!(
-                ". A request that the gateway forwards books at most {USED_TOKENS_MAX} tokens on this rate, and only execution_max \
+                ". A request that the gateway forwards books at most {used_tokens_max} tokens on this rate, and only execution_max \
                  lowers that"
             ));
         }

@@ -96,6 +96,21 @@ pub fn is_for_ordinary_api(plan: &Plan) -> bool {
     plan.wording.unit_name.is_some() && plan.prices.is_none()
 }
 
+/// What some warnings must know about the gateways.
+#[derive(Debug)]
+pub struct GatewayFacts {
+    /// The routes that they give to requests.
+    pub routes: Vec<&'static str>,
+    /// The options that a condition of a price can name.
+    pub price_options: &'static [&'static str],
+    /// The digest of their estimator.
+    pub estimator_digest: String,
+    /// Whether they serve a route that requires this estimator.
+    pub satisfies_estimator: fn(&str) -> bool,
+    /// The most tokens that a request books on a rate, if its route has no `execution_max`.
+    pub used_tokens_max: u64,
+}
+
 /// A valid plan with the lines of its document.
 #[derive(Debug)]
 pub struct Review {
@@ -138,11 +153,11 @@ impl Review {
     }
 
     /// What works only for some requests, or not as its author probably thinks. In the order of the lines.
-    pub fn warnings(&self) -> Vec<PlanError> {
+    pub fn warnings(&self, gateways: &GatewayFacts) -> Vec<PlanError> {
         let mut all_warnings = self.without_currency();
         for at in 0..self.plan.routes.len() {
-            all_warnings.extend(self.check_shortened_route(at));
-            all_warnings.extend(self.check_estimator(at));
+            all_warnings.extend(self.check_shortened_route(at, gateways));
+            all_warnings.extend(self.check_estimator(at, gateways));
             all_warnings.extend(self.check_small_maxima(at));
             all_warnings.extend(self.check_missing_prices(at));
             all_warnings.extend(self.check_emergency_shards(at));
@@ -156,7 +171,7 @@ impl Review {
             }
             all_warnings.extend(self.check_unused_limit(limit));
             all_warnings.extend(self.check_batch_blocking(limit));
-            all_warnings.extend(self.check_shared_limit(limit));
+            all_warnings.extend(self.check_shared_limit(limit, gateways.used_tokens_max));
             all_warnings.extend(self.check_wider_budgets(limit));
             all_warnings.extend(self.check_scope_labels(limit));
             all_warnings.extend(self.check_unmatched_patterns(limit));
@@ -165,7 +180,7 @@ impl Review {
             self.plan.labels.iter().filter_map(|(name, label)| self.check_missing_tenant_label(name, label)),
         );
         all_warnings.extend(self.check_model_spellings());
-        all_warnings.extend(self.check_price_conditions());
+        all_warnings.extend(self.check_price_conditions(gateways.price_options));
         all_warnings.sort_by_key(|warning| warning.line);
         all_warnings
     }
@@ -179,12 +194,14 @@ impl Review {
     }
 
     /// A route for `chat` takes no request for `chat.generate`. Nobody notices that if another route takes these.
-    fn check_shortened_route(&self, at: usize) -> Option<PlanError> {
+    fn check_shortened_route(&self, at: usize, gateways: &GatewayFacts) -> Option<PlanError> {
         let takes =
             |matches: &Match, name: &str| matches.route.iter().any(|pattern| pattern_matches(pattern, name));
         let [name] = self.plan.routes[at].matches.route.as_slice() else { return None };
-        let mut built_in = crate::llm::APIS.iter().flat_map(|api| api.paths).map(|path| path.route);
-        let whole = built_in.find(|route| route.split_once('.').is_some_and(|(first, _)| first == name))?;
+        let whole = gateways
+            .routes
+            .iter()
+            .find(|route| route.split_once('.').is_some_and(|(first, _)| first == name))?;
         let other = self
             .plan
             .routes
@@ -198,12 +215,12 @@ impl Review {
         (!is_for_ordinary_api(&self.plan)).then(|| self.make_route_error(at, &[], problem))
     }
 
-    fn check_estimator(&self, at: usize) -> Option<PlanError> {
+    fn check_estimator(&self, at: usize, gateways: &GatewayFacts) -> Option<PlanError> {
         let wanted = self.plan.routes[at].estimator_digest.as_ref()?;
-        let own = crate::llm::estimator_digest();
+        let own = &gateways.estimator_digest;
         let problem =
             format!("gateways of this release have {own}, so they refuse every request of the route");
-        (!crate::llm::satisfies_estimator(wanted)).then(|| self.make_route_error(at, &["estimator"], problem))
+        (!(gateways.satisfies_estimator)(wanted)).then(|| self.make_route_error(at, &["estimator"], problem))
     }
 
     fn check_unused_limit(&self, limit: &Limit) -> Option<PlanError> {

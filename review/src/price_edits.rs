@@ -55,8 +55,11 @@ impl Review {
     ) -> Option<String> {
         let from = [path, &["from"]].concat();
         let dates = find_price(&self.plan, path).and(self.find_node(&from)).map_or(&[][..], Node::entries);
-        let has_begun =
-            |time: &str| time.parse::<UtcTime>().is_ok_and(|time| time.unix_ms() <= crate::unix_ms());
+        let has_begun = |time: &str| {
+            time.parse::<UtcTime>().is_ok_and(|time| {
+                i128::from(time.unix_ms()) <= jiff::Timestamp::now().as_millisecond().into()
+            })
+        };
         let Some(current) = dates.iter().rfind(|entry| has_begun(&entry.key)) else {
             return self.edit_mapping(document, path, values);
         };
