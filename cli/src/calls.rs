@@ -16,10 +16,11 @@ use crate::show::format_duration;
 /// Longest deadline for a call on one given member, so that a dead member does not delay the others.
 const MEMBER_DEADLINE_MAX: Duration = Duration::from_secs(2);
 
-const NO_LEADER_ADVICE: &str = "Nothing was changed. No member leads at the moment: more than half of them must run (`holdfast status`).";
+const NO_LEADER_ADVICE: &str =
+    "Nothing was changed. No node leads at the moment: more than half of them must run (`holdfast status`).";
 
-const NO_ANSWER_ADVICE: &str = "Nothing was changed. More than half of the members must run (`holdfast status`), and \
-                                --endpoints must have client addresses of members. If both hold, allow more time with --deadline.";
+const NO_ANSWER_ADVICE: &str = "Nothing was changed. More than half of the nodes must run (`holdfast status`), and \
+                                --endpoints must have client addresses of nodes. If both hold, allow more time with --deadline.";
 
 /// A client of the cluster that the settings name. It connects at the first call.
 pub fn client(settings: &Settings) -> Outcome<Client> {
@@ -56,7 +57,7 @@ where
     let tasks: Vec<_> = calls.map(tokio::spawn).collect();
     let mut answers = Vec::new();
     for task in tasks {
-        answers.push(task.await.map_err(|e| Failure::failed(format!("a call on a member stopped: {e}")))?);
+        answers.push(task.await.map_err(|e| Failure::failed(format!("a call on a node stopped: {e}")))?);
     }
     Ok(answers)
 }
@@ -66,7 +67,7 @@ pub fn failure(what: &str, error: CallError) -> Failure {
     let failure = convert_error(what, error);
     // This is no message of a node. A port with TLS sends these bytes to a plain client, and HTTP/2 passes them on only as text.
     if failure.problem.contains(NO_TLS) {
-        failure.advise("The members need TLS. Pass --cacert FILE or set HOLDFAST_CACERT.")
+        failure.advise("The nodes need TLS. Pass --cacert FILE or set HOLDFAST_CACERT.")
     } else {
         failure
     }
@@ -151,7 +152,7 @@ fn advise(kind: Kind, answered: &Answered) -> Advice {
             "Nothing was changed. Pass a valid certificate with --cert; `holdfast cert` makes one (docs/operate/tls.md)."
         }
         (_, ErrorReason::WrongIdentity) if answered.is_of_tls() => {
-            "Nothing was changed. Check --endpoints, --cacert and the member's certificate. Members without TLS need no --cacert \
+            "Nothing was changed. Check --endpoints, --cacert and the node's certificate. Nodes without TLS need no --cacert \
              (docs/operate/tls.md)."
         }
         (_, ErrorReason::DroppedLate) => {

@@ -142,10 +142,10 @@ async fn members(client: &Client, deadline: Duration, until: Instant) -> Outcome
     }
     let mut has_node_without_cluster = false;
     let mut silent = Vec::new();
-    let mut last_failure = Failure::failed("members: no endpoint was asked");
+    let mut last_failure = Failure::failed("nodes: no endpoint was asked");
     while let Some(answer) = requests.join_next().await {
         let (address, answer) =
-            answer.map_err(|e| Failure::failed(format!("a call on a member stopped: {e}")))?;
+            answer.map_err(|e| Failure::failed(format!("a call on a node stopped: {e}")))?;
         match answer.map_err(|error| calls::failure("members", error)) {
             Ok(list) if !list.members.is_empty() => return Ok(list),
             Ok(_) => has_node_without_cluster = true,
@@ -177,13 +177,13 @@ async fn ask_for_members(pinned: &Client, until: Instant) -> Result<v1::ListMemb
 
 fn describe_missing_cluster(mut silent: Vec<String>) -> Failure {
     const FOUND: &str =
-        "To found the cluster, start all members of its configuration with `holdfast serve --bootstrap`.";
+        "To found the cluster, start all nodes of its configuration with `holdfast serve --bootstrap`.";
     silent.sort();
     let advice = if silent.is_empty() {
         FOUND.to_owned()
     } else {
         format!(
-            "No list of members came from {}. If the cluster runs there, check that this machine can resolve and reach it. {FOUND}",
+            "No list of nodes came from {}. If the cluster runs there, check that this machine can resolve and reach it. {FOUND}",
             silent.join(", ")
         )
     };
@@ -262,13 +262,12 @@ fn explain_with_quorum(failure: Failure, leader: Option<u64>) -> Failure {
         Some(leader) => format!("and node {leader} leads now. Try again, or allow more time with --deadline"),
         None => "but none leads at the moment. Try again in a few seconds".to_owned(),
     };
-    failure.advise(format!(
-        "Nothing was changed. Enough members run, {state}. `holdfast status` shows each member."
-    ))
+    failure
+        .advise(format!("Nothing was changed. Enough nodes run, {state}. `holdfast status` shows each node."))
 }
 
 fn explain_with_attendance(failure: Failure, attendance: &Attendance) -> Failure {
-    const START: &str = "Start members until more than half of them run. `holdfast status` shows all.";
+    const START: &str = "Start nodes until more than half of them run. `holdfast status` shows all.";
     if failure.kind == Kind::Unknown {
         let advice = format!("There is {attendance}. {}", failure.advice.as_deref().unwrap_or_default());
         return failure.advise(advice);
@@ -308,7 +307,7 @@ mod tests {
         let unreachable = holdfast_client::Failure::new(ErrorReason::Unreachable, "cannot connect to b:1");
         let lost = calls::failure("quota of acme", holdfast_client::CallError::Unavailable(unreachable));
         let said = explain_with_attendance(lost, &attendance).to_string();
-        let expected = "holdfast: quota of acme: no quorum: 1 of 3 members answers; no answer from node 2 at b:1, node 3 at c:1 \
+        let expected = "holdfast: quota of acme: no quorum: 1 of 3 nodes answers; no answer from node 2 at b:1, node 3 at c:1 \
                         (NO_QUORUM)\n";
         assert!(said.starts_with(expected) && !said.contains("--endpoints"), "{said}");
         let unknown =

@@ -19,7 +19,7 @@ const DEADLINE_DEFAULT_MS: u64 = 5_000;
 /// Options that every command takes.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Global {
-    /// Client addresses of cluster members, HOST:PORT, separated by commas; one is enough
+    /// Client addresses of cluster nodes, HOST:PORT, separated by commas; one is enough
     #[arg(long, global = true, value_delimiter = ',', env = "HOLDFAST_ENDPOINTS", help_heading = "Common")]
     pub endpoints: Vec<String>,
 

@@ -461,7 +461,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
                 // A member that stands for election no longer answers this leader.
                 if !has_asked {
                     tracing::info!(
-                        "no other member answers, so this leader stops without handing leadership over"
+                        "no other node answers, so this leader stops without handing leadership over"
                     );
                 }
                 return;
@@ -473,7 +473,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
                 if R::Instant::now() >= give_up {
                     tracing::warn!(
                         to,
-                        "leadership was not taken in time; the other members will elect a leader"
+                        "leadership was not taken in time; the other nodes will elect a leader"
                     );
                     return;
                 }

@@ -72,7 +72,7 @@ class Cluster:
         return self.spawn(*words, "--json", "--endpoints", endpoints, output=subprocess.PIPE)
 
     def advertise_peer(self, node: int) -> str:
-        """The address at which the other members reach a member."""
+        """The address at which the other nodes reach a node."""
         return self.addresses[node]["peer"]
 
     def start(self, node: int, *flags: str) -> None:

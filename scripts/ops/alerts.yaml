@@ -27,8 +27,8 @@ groups:
         for: 15s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }}: no member leads, so nothing is admitted"
-          description: "`holdfast status` shows which members answer. A majority of them must run and reach each other."
+          summary: "{{ $labels.job }}: no node leads, so nothing is admitted"
+          description: "`holdfast status` shows which nodes answer. A majority of them must run and reach each other."
           runbook_url: docs/operate/alerts.md#holdfastnoquorum
       # One failover can take two elections. The hand-overs of a rolling restart are not counted.
       - alert: HoldfastFrequentElections
@@ -56,8 +56,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} of the members do not answer"
-          description: "The cluster may not survive the loss of another one. Start the member, or replace it."
+          summary: "{{ $labels.job }}: {{ $value }} of the nodes do not answer"
+          description: "The cluster may not survive the loss of another one. Start the node, or replace it."
           runbook_url: docs/operate/alerts.md#holdfastmembergone
       - alert: HoldfastMemberCutOff
         expr: holdfast_has_leader == 0 and on (job) sum by (job) (holdfast_is_leader) > 0
@@ -87,15 +87,15 @@ groups:
         expr: holdfast_raft_copied_disks > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses a process that runs with a copy of a member's disk"
+          summary: "{{ $labels.instance }} refuses a process that runs with a copy of a node's disk"
           description: "See `Two copies of one disk` in docs/operate/runbook.md."
           runbook_url: docs/operate/alerts.md#holdfastcopieddisk
       - alert: HoldfastLedgersDiffer
         expr: increase(holdfast_digest_mismatches_total[15m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }}: the ledger of a member differs from that of the others"
-          description: "The member has stopped itself. Keep its data directory for a report, and replace the member."
+          summary: "{{ $labels.instance }}: the ledger of a node differs from that of the others"
+          description: "The node has stopped itself. Keep its data directory for a report, and replace the node."
           runbook_url: docs/operate/alerts.md#holdfastledgersdiffer
       - alert: HoldfastClock
         expr: abs(holdfast_clock_off_seconds) > 0.25 or holdfast_clocks_unconfirmed_seconds > 0
@@ -103,7 +103,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: the clock is {{ $value | humanizeDuration }} off"
-          description: "At 0.5 s (raft.clock_bound_ms), the member cannot lead. Check its time service."
+          description: "At 0.5 s (raft.clock_bound_ms), the node cannot lead. Check its time service."
           runbook_url: docs/operate/alerts.md#holdfastclock
       - alert: HoldfastClockStopsCommands
         expr: increase(holdfast_clock_faults_total[5m]) > 0
@@ -137,8 +137,8 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} lacks {{ $value }} rows of the usage record, and no member gives them"
-          description: "Start the members that are down, then run `holdfast usage verify`."
+          summary: "{{ $labels.instance }} lacks {{ $value }} rows of the usage record, and no node gives them"
+          description: "Start the nodes that are down, then run `holdfast usage verify`."
           runbook_url: docs/operate/alerts.md#holdfastusagerowsmissing
       - alert: HoldfastDiskHangs
         expr: holdfast_disk_hangs == 1
@@ -170,7 +170,7 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }}: no member has a schedule for backups, or a backup of the last day"
+          summary: "{{ $labels.job }}: no node has a schedule for backups, or a backup of the last day"
           description: "Set `backup.dir` on the nodes."
           runbook_url: docs/operate/alerts.md#holdfastnobackup
       - alert: HoldfastBackupTooOld

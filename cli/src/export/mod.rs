@@ -20,7 +20,7 @@ pub fn failure(what: &str, error: CallError) -> Failure {
     let failure = calls::failure(what, error);
     match failure.reason {
         _ if lacks_rows => failure
-            .advise("No member that answers has these rows. Choose another time range. If the rows are lost, an admin can run `holdfast usage accept-gaps --reason TEXT`."),
+            .advise("No node that answers has these rows. Choose another time range. If the rows are lost, an admin can run `holdfast usage accept-gaps --reason TEXT`."),
         Some(ErrorReason::EventsGone) => {
             failure.advise("Set --from to the record's beginning or later, and leave out --after.")
         }

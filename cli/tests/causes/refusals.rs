@@ -215,8 +215,8 @@ fn a_refusal_is_no_lost_quorum() {
     // The members refuse one of them.
     site.revoke("node-3.pem");
     let cause = "refused this program's certificate: it is revoked";
-    three.logs(&["TLS with the member at", cause]);
-    let seen = ["Nodes 1, 2: TLS with the member at", "the certificate is revoked"];
+    three.logs(&["TLS with the node at", cause]);
+    let seen = ["Nodes 1, 2: TLS with the node at", "the certificate is revoked"];
     until_says(&seen, || site.done(at, &kim, "status"));
 
     // A quorum that is really lost is named too.

@@ -187,7 +187,7 @@ fn a_lost_cluster_begins_anew_with_its_backup() {
 
     let _joined = serve(serve_second);
     assert_eq!(ask(&node, add).code, 0);
-    eventually("both members have the same ledger", || {
+    eventually("both nodes have the same ledger", || {
         let audit = node.ask(&["audit"]);
         let both =
             audit.code == 0 && audit.document()["nodes"].as_array().is_some_and(|nodes| nodes.len() == 2);

@@ -53,7 +53,7 @@ fn status_is_honest_without_a_quorum() {
 
     // The second member is left.
     let silent = [0, 2].map(|at| format!("node {} at {}", at + 1, dev.node(at, "client")));
-    let missing = format!("no quorum: 1 of 3 members answers; no answer from {}, {}", silent[0], silent[1]);
+    let missing = format!("no quorum: 1 of 3 nodes answers; no answer from {}, {}", silent[0], silent[1]);
     dev.kill_node(0);
     dev.kill_node(2);
     let alone = eventually("no leader is known", || {
@@ -125,7 +125,7 @@ fn a_wrong_clock_is_named_and_writes_go_on() {
     dev.until("the right clock is not blamed", &["status"], is_named);
     let said: Vec<String> = page::commands("Wrong clock").iter().map(|line| run(&dev, line)).collect();
     assert!(said[0].contains("The clock of node 3 is 8 h ahead of the others. Set this clock."), "{said:?}");
-    assert!(said[1].contains("already follows the members' clocks"), "{said:?}");
+    assert!(said[1].contains("already follows the nodes' clocks"), "{said:?}");
 
     // Somebody whose machine shows another time confirms nothing.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

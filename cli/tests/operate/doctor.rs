@@ -232,7 +232,7 @@ fn status_and_doctor_warn_of_what_is_open_to_the_network() {
         ("access problem", "Gateway wide at 127.0.0.1 is open to the network"),
         ("access warning gateway near", "Access is open"),
         ("metrics unchecked gateway shut", "needs a credential"),
-        ("backups problem", "No member"),
+        ("backups problem", "No node"),
     ];
     let report = until(|| node.ask(&["doctor"]), &wanted, |_| true);
     let warnings = node.ask(&["status"]).document()["warnings"].clone();
@@ -285,7 +285,7 @@ fn without_a_quorum_doctor_calls_nothing_fine_that_it_could_not_check() {
     dev.kill_node(0);
     dev.kill_node(2);
     let wanted = [
-        ("quorum problem", "no quorum: 1 of 3 members answers"),
+        ("quorum problem", "no quorum: 1 of 3 nodes answers"),
         ("quorum problem", "status of node 3"),
         ("disks unchecked node 1,node 3", ""),
     ];

@@ -188,7 +188,7 @@ fn all_members_return_with_new_addresses() {
         let answer = run(&founders[0], plan);
         if answer.code == 0 { Ok(()) } else { Err(answer.stderr) }
     });
-    eventually("all members have the whole log", || {
+    eventually("all nodes have the whole log", || {
         let answer = run(&founders[0], "holdfast status --json");
         let status: serde_json::Value = serde_json::from_str(&answer.stdout).unwrap_or_default();
         let is_whole = (0..founders.len()).all(|at| status["members"][at]["lag"] == 0);

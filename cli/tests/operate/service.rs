@@ -116,7 +116,7 @@ fn still_runs(machines: &mut [Machine], held: &str) {
     let document = |machine: &mut Machine, command: &str| -> Result<Value, String> {
         Ok(serde_json::from_str(&machine.run(command)?).unwrap())
     };
-    eventually("all members have the whole log", || {
+    eventually("all nodes have the whole log", || {
         let status = document(&mut machines[0], "holdfast status --json")?;
         let members = status["members"].as_array().unwrap();
         let is_whole = members.len() == machines.len() && members.iter().all(|member| member["lag"] == 0);

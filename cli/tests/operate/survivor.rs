@@ -84,7 +84,7 @@ fn a_killed_member_gives_its_whole_book_and_stays_as_it_is() {
     let member = &saved["member"];
     // A node stores that an entry is committed only with the next one.
     assert!(member["entries_unconfirmed"].as_u64() >= Some(1), "{saved}");
-    assert!(saved["notes"].to_string().contains("only the other members had"), "{saved}");
+    assert!(saved["notes"].to_string().contains("only the other nodes had"), "{saved}");
     assert_eq!((&member["usage_gaps"], &saved["usage_rows"]), (&json!([]), &saved["usage_last_row"]));
     assert!(saved["usage_rows"].as_u64() >= Some(43), "{saved}");
     let found = snapshot(&["status", file.to_str().unwrap()]).document();

@@ -41,7 +41,7 @@ fn rows_are_lost_only_on_demand_and_doctor_says_so() {
     let (old, new) = old_and_new();
     let mut replace = vec!["member", "replace", "1", "--with", "2", "--peer", &new.peer, "--no-wait"];
     old.succeeds(&replace);
-    until("the new member votes", || old.succeeds(&replace)["voter"] == true);
+    until("the new node votes", || old.succeeds(&replace)["voter"] == true);
     assert_eq!(old.succeeds(&replace)["done"], false);
     replace[7] = "--lose-rows";
     assert_eq!(new.succeeds(&replace)["done"], true);

@@ -119,7 +119,7 @@ fn status_counts_a_member_that_answers_at_a_new_address() {
     let moved = Node::start(command);
     eventually("status has found the member", || {
         let status = moved.ask(&["status"]).stdout;
-        let is_found = status.contains("1 of 3 members answers")
+        let is_found = status.contains("1 of 3 nodes answers")
             && status.contains(&format!("Node 1 answers at {address}"))
             && status.contains("`members`");
         if is_found { Ok(()) } else { Err(status) }

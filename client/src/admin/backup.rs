@@ -106,7 +106,7 @@ impl Backup {
             Ok(None) if self.progress.bytes > 0 && self.received_bytes == self.progress.bytes => {
                 return Ok(None);
             }
-            Ok(None) => return Err(self.make_transfer_error("the member ended it")),
+            Ok(None) => return Err(self.make_transfer_error("the node ended it")),
             Err(status) => {
                 let failure = Failure::from_status(&status);
                 return Err(failure.map_or_else(
@@ -116,7 +116,7 @@ impl Backup {
             }
         };
         if self.with_usage && self.received_bytes == 0 && bytes.starts_with(WITHOUT_USAGE) {
-            let message = "the member runs an earlier release, whose backups have no usage record. Upgrade it, or take the backup without the record";
+            let message = "the node runs an earlier release, whose backups have no usage record. Upgrade it, or take the backup without the record";
             return Err(CallError::Invalid(Failure::new(ErrorReason::Unsupported, message)));
         }
         self.received_bytes += bytes.len() as u64;

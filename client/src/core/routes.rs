@@ -18,7 +18,7 @@ pub struct Routes {
 impl Routes {
     /// Starts from the configured members, at least one. `random` spreads clients over them.
     pub fn new(configured: Vec<String>, random: u64) -> Self {
-        assert!(!configured.is_empty(), "a client knows at least one member");
+        assert!(!configured.is_empty(), "a client knows at least one node");
         let next = (random % configured.len() as u64) as usize;
         Routes { configured: configured.len(), members: configured, leader: None, next }
     }
@@ -128,7 +128,7 @@ mod tests {
         routes.leave("b:1");
         let picked = routes.pick().to_owned();
         routes.leave("b:1");
-        assert_eq!(routes.pick(), picked, "a second failure at the old member changes nothing");
+        assert_eq!(routes.pick(), picked, "a second failure at the old node changes nothing");
     }
 
     #[test]

@@ -68,7 +68,7 @@ impl<T> AnswerSelection<T> {
             {
                 return (Reply::Done, Some(payload));
             }
-            (Reply::Lost("the member's answer has no receipt".to_owned()), None)
+            (Reply::Lost("the node's answer has no receipt".to_owned()), None)
         };
         match result {
             Ok(AttemptOutcome::Encoded(bytes)) => match read_answer(&bytes) {

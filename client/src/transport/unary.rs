@@ -224,8 +224,8 @@ async fn await_replacement(silent: &Dialer, since: Instant) -> String {
 
 /// The failure of a call that the member does not know. It did nothing.
 pub(crate) fn unsupported_call_failure() -> Failure {
-    let message = "the member does not know this call: it runs an earlier release, or this is not its port for clients. Start \
-                   all members with the newer program first";
+    let message = "the node does not know this call: it runs an earlier release, or this is not its port for clients. Start \
+                   all nodes with the newer program first";
     Failure::new(ErrorReason::Unsupported, message)
 }
 

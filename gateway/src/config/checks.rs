@@ -121,7 +121,7 @@ impl GatewayConfig {
             findings.say(if has_file { "ledger.token_file" } else { "ledger.token_env" }, problem);
         }
         if self.endpoints.is_empty() {
-            findings.say("endpoints", "is empty; must have the address of at least one member");
+            findings.say("endpoints", "is empty; must have the address of at least one node");
         }
         for (at, endpoint) in self.endpoints.iter().enumerate().filter(|(_, endpoint)| !is_endpoint(endpoint))
         {

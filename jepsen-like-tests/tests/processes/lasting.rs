@@ -297,7 +297,7 @@ fn explains_slow_links(text: &str) -> bool {
 }
 
 fn assert_blames_no_clock(text: &str) {
-    for blame in ["this clock", "the clocks of", "no other clock", "members' clocks", "wrong-clock"] {
+    for blame in ["this clock", "the clocks of", "no other clock", "nodes' clocks", "wrong-clock"] {
         assert!(!text.contains(blame), "{text}");
     }
 }

@@ -33,11 +33,11 @@ pub(super) fn from_propose_error(error: ProposeError) -> Failure {
         ),
         ProposeError::Unknown(UnknownWhy::LeadershipLost) => Failure::new(
             ErrorReason::OutcomeUnknown,
-            "this member lost leadership during the call; repeat the call with the same id, or check the state if it has no id",
+            "this node lost leadership during the call; repeat the call with the same id, or check the state if it has no id",
         ),
         ProposeError::Unknown(UnknownWhy::Stopped) => Failure::new(
             ErrorReason::OutcomeUnknown,
-            "this member stopped during the call; repeat the call with the same id, or check the state if it has no id",
+            "this node stopped during the call; repeat the call with the same id, or check the state if it has no id",
         ),
     }
 }
@@ -49,7 +49,7 @@ pub(super) fn from_clock_fault(fault: ClockFault) -> Failure {
         ClockFault::NoQuorum { known, needed } => Failure::new(
             ErrorReason::NoQuorum,
             format!(
-                "too few members answer the leader in time: it needs {needed}, and has {known} with itself"
+                "too few nodes answer the leader in time: it needs {needed}, and has {known} with itself"
             ),
         ),
     }
@@ -68,14 +68,14 @@ pub(super) fn from_read_error(error: ReadError) -> Failure {
         ReadError::Overloaded => Failure::overloaded("reads"),
         // A read proposes nothing, so it certainly had no effect.
         ReadError::TimedOut => {
-            Failure::new(ErrorReason::DroppedLate, "the deadline passed before this member could read")
+            Failure::new(ErrorReason::DroppedLate, "the deadline passed before this node could read")
         }
         ReadError::Stopping => shutting_down(),
     }
 }
 
 pub(super) fn shutting_down() -> Failure {
-    Failure::new(ErrorReason::ShuttingDown, "this member is stopping; call another member")
+    Failure::new(ErrorReason::ShuttingDown, "this node is stopping; call another node")
 }
 
 /// The failure for a message that the gRPC library could not read: it is too large, or not of the expected type.

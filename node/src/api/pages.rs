@@ -94,7 +94,7 @@ impl Context {
                 (_, true) => Err(FieldError::new(
                     "page",
                     "must be set, since the whole list no longer fits in a message. Programs of an earlier release do not set it: \
-                     use the program that the members run",
+                     use the program that the nodes run",
                 )),
             };
         };

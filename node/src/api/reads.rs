@@ -17,7 +17,7 @@ impl Context {
         };
         Err(Failure::new(
             ErrorReason::NoLeader,
-            format!("this member cannot send news: {why}; continue at another member"),
+            format!("this node cannot send news: {why}; continue at another node"),
         ))
     }
 

@@ -36,7 +36,7 @@ pub(super) fn find_running_member(config: &NodeConfig) -> Result<Option<String>,
     let answers = identify_others(config, &GrpcTransport::new(certificates), PEER_CALL_TIMEOUT)?;
     Ok(answers.iter().find(|(_, answer)| !answer.members.is_empty()).map(|(member, _)| {
         format!(
-            "cluster {:?} runs already: node {} at {} is a member",
+            "cluster {:?} runs already: node {} at {} is in the cluster",
             config.cluster_id, member.id, member.peer
         )
     }))

@@ -42,7 +42,7 @@ impl Past {
             founders.push((member, Arc::new(disk)));
         }
         let (_, first) =
-            founders.first().ok_or_else(|| BackupError::Refused("there is no member".to_owned()))?;
+            founders.first().ok_or_else(|| BackupError::Refused("there is no node".to_owned()))?;
         let record = UsageRecord::open(Arc::clone(first), cluster_id, Retention::default())?;
         Ok(Past { cluster_id: cluster_id.to_owned(), founders, book: Book::new(), record })
     }

@@ -80,7 +80,7 @@ fn check_new_cluster_id(backup: &OpenBackup, config: &NodeConfig) -> Result<(), 
     if backup.head.cluster_id == config.cluster_id {
         return refuse(format!(
             "the backup is of cluster {:?}, and the configuration has the same cluster_id. If that cluster still runs, do not restore: \
-             repair its broken member with `holdfast member replace`. A restore founds a second cluster. If the old one is lost, \
+             repair its broken node with `holdfast member replace`. A restore founds a second cluster. If the old one is lost, \
              stop its nodes, and give a new cluster_id. To keep the certificates, name the old one in \
              cluster_in_certificates",
             config.cluster_id

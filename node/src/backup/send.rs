@@ -105,7 +105,7 @@ impl BackupSender {
             }
             Err(BackupSendError::Disk(why)) => {
                 tracing::warn!(revision, why, "a backup could not be written");
-                let message = format!("this member cannot write the backup to its own disk: {why}");
+                let message = format!("this node cannot write the backup to its own disk: {why}");
                 let status = Failure::new(ErrorReason::Overloaded, message).to_status();
                 // The caller may have gone as well.
                 drop(self.push(Err(status)));
@@ -213,7 +213,7 @@ impl BackupSender {
     fn check_disk_space(&self) -> Result<(), BackupSendError> {
         match self.disk.space()? {
             Some(space) if space.free_bytes < self.free_bytes_min => Err(BackupSendError::Disk(format!(
-                "less than {} MiB would be free for its log. Make room, or take the backup from another member",
+                "less than {} MiB would be free for its log. Make room, or take the backup from another node",
                 self.free_bytes_min >> 20
             ))),
             _ => Ok(()),

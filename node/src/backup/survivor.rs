@@ -116,7 +116,7 @@ impl StoppedMember {
         summary.revision = member.replica.revision();
         summary.last_ms = member.replica.clock_ms();
         if summary.revision == 0 {
-            return Err("its node has never had a ledger. Use the directory of another member".into());
+            return Err("its node has never had a ledger. Use the directory of another node".into());
         }
         let newest = acknowledgements::load(member.disk.as_ref())?.into_iter().max_by_key(|(_, at)| *at);
         summary.ahead = newest.filter(|(_, at)| *at > summary.last).map(|(node_id, at)| (node_id, at.index));
@@ -161,7 +161,7 @@ impl StoppedMember {
                         0
                     }
                     EntryKind::Normal => self.replica.apply_quietly(index, term, entry.payload).map_err(|error| {
-                        format!("log entry {index} cannot be read: {error}. Use a program at least as new as the member's")
+                        format!("log entry {index} cannot be read: {error}. Use a program at least as new as the node's")
                     })?,
                 };
                 if Some(index) > committed {

@@ -26,12 +26,12 @@ impl fmt::Display for ClockFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ClockFault::NoQuorum { known, needed } => {
-                write!(f, "this node knows the clocks of only {known} members, and needs {needed}")
+                write!(f, "this node knows the clocks of only {known} nodes, and needs {needed}")
             }
             ClockFault::Off { node_id, by_ms } => {
                 let side = if *by_ms > 0 { "ahead of" } else { "behind" };
                 let by = format_duration(by_ms.unsigned_abs());
-                write!(f, "the clock of node {node_id} is {by} {side} the members' time; set this clock")
+                write!(f, "the clock of node {node_id} is {by} {side} the nodes' time; set this clock")
             }
         }
     }
@@ -66,9 +66,6 @@ mod tests {
             assert_eq!(format_duration(ms), text);
         }
         let fault = ClockFault::Off { node_id: 2, by_ms: 28_800_000 };
-        assert_eq!(
-            fault.to_string(),
-            "the clock of node 2 is 8 h ahead of the members' time; set this clock"
-        );
+        assert_eq!(fault.to_string(), "the clock of node 2 is 8 h ahead of the nodes' time; set this clock");
     }
 }

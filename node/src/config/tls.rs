@@ -37,10 +37,10 @@ fn open_certificates(config: &NodeConfig) -> Result<Option<Certificates>, String
 pub(crate) fn describe_open_ports(certificates: Option<&Certificates>) -> Option<&'static str> {
     match certificates.map(Certificates::mode) {
         None => Some(
-            "The ports have no TLS: everybody who reaches them can listen, and can pretend to be a member (docs/operate/tls.md)",
+            "The ports have no TLS: everybody who reaches them can listen, and can pretend to be a node (docs/operate/tls.md)",
         ),
         Some(Mode::Optional) => Some(
-            "The ports also accept connections without TLS; set tls.mode to \"required\" when all members, gateways and \
+            "The ports also accept connections without TLS; set tls.mode to \"required\" when all nodes, gateways and \
              programs use it (docs/operate/tls.md)",
         ),
         Some(Mode::Required) => None,

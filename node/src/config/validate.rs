@@ -155,7 +155,7 @@ impl Validator<'_> {
         if config.members.len() > MEMBERS_MAX {
             self.report(
                 "members",
-                format!("has {} members; must have at most {MEMBERS_MAX}", config.members.len()),
+                format!("has {} nodes; must have at most {MEMBERS_MAX}", config.members.len()),
             );
         }
         let mut ids = BTreeMap::new();
@@ -176,8 +176,7 @@ impl Validator<'_> {
         let all_ids_usable = self.findings.is_usable("node_id")
             && (0..config.members.len()).all(|i| self.findings.is_usable(&format!("members[{i}].id")));
         if all_ids_usable && !config.members.is_empty() && !ids.contains_key(&config.node_id) {
-            let problem =
-                format!("lacks this node; one member must have the id {} (node_id)", config.node_id);
+            let problem = format!("lacks this node; one node must have the id {} (node_id)", config.node_id);
             self.report("members", problem);
         }
     }

@@ -43,14 +43,14 @@ points! {
     LogRotate "log_rotate" "A segment is full and durable. The next one is about to be created."
     LogRecover "log_recover" "A node that starts has read its log, and is about to make its end durable."
     // Vote.
-    VoteAsk "vote_ask" "A candidate asks another member for its vote."
-    VoteAsked "vote_asked" "A member is asked for its vote."
+    VoteAsk "vote_ask" "A candidate asks another node for its vote."
+    VoteAsked "vote_asked" "A node is asked for its vote."
     VoteSave "vote_save" "A vote is about to be saved."
     VoteSaved "vote_saved" "A vote is durable. Nobody knows it yet."
-    VoteAnswer "vote_answer" "A member is about to answer a candidate."
+    VoteAnswer "vote_answer" "A node is about to answer a candidate."
     HeartbeatSend "heartbeat_send" "A leader sends a heartbeat."
     HeartbeatReceived "heartbeat_received" "A follower gets a heartbeat."
-    TransferReceived "transfer_received" "A member is asked to take over leadership."
+    TransferReceived "transfer_received" "A node is asked to take over leadership."
     // Apply.
     Apply "apply" "A committed entry is about to be applied."
     Applied "applied" "A committed entry was applied. Its callers have no answer yet."

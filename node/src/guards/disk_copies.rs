@@ -251,7 +251,7 @@ impl<I: Instant> SeenIncarnations<I> {
 /// The message that other processes report about a copy.
 fn describe_copy(member: NodeId) -> String {
     format!(
-        "a second process runs with a copy of the disk of node {member}, and the members refuse it. Stop that process \
+        "a second process runs with a copy of the disk of node {member}, and the nodes refuse it. Stop that process \
          (docs/operate/runbook.md)"
     )
 }

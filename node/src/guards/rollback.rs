@@ -280,13 +280,13 @@ impl RollbackState {
         };
         let holders: Vec<String> = self.acknowledged.iter().filter_map(name_if_holder).collect();
         let holders = if holders.is_empty() {
-            "the members that are down".to_owned()
+            "the nodes that are down".to_owned()
         } else {
-            format!("the members that have them ({})", holders.join(", "))
+            format!("the nodes that have them ({})", holders.join(", "))
         };
         Some(format!(
             "this node's disk was put back to an older copy: it lacks log entries up to {until} that this node had \
-             acknowledged. The node has no vote until a leader has sent them. If no member can lead, start {holders} with \
+             acknowledged. The node has no vote until a leader has sent them. If no node can lead, start {holders} with \
              their newest disks. If that is impossible, restore a backup into a new cluster (docs/operate/runbook.md)"
         ))
     }
@@ -393,7 +393,7 @@ mod tests {
         let problem = guard.problem().unwrap_or_default();
         assert!(
             problem.contains("entries up to 9")
-                && problem.contains("start the members that have them (node 2)"),
+                && problem.contains("start the nodes that have them (node 2)"),
             "{problem}"
         );
     }

@@ -54,7 +54,7 @@ impl<R: AsyncRuntime> BootstrapTask<R> {
                     }
                     // The cluster exists and has this node as a member: the leader will contact it.
                     Ok(_) => return,
-                    Err(error) => tracing::debug!("waiting for founding member {}: {error}", founder.node_id),
+                    Err(error) => tracing::debug!("waiting for founding node {}: {error}", founder.node_id),
                 }
             }
             // The founder with the lowest id writes the membership, once it knows the disks of all founders.
@@ -78,13 +78,13 @@ impl<R: AsyncRuntime> BootstrapTask<R> {
                 disks.insert(founder.node_id, identity.disk_id);
             }
             Ok(identity) => tracing::warn!(
-                "{identity} answers at {}, where founding member {} should be; check the addresses \
+                "{identity} answers at {}, where founding node {} should be; check the addresses \
                  and node ids in the configuration",
                 founder.peer_address,
                 founder.node_id
             ),
             Err(error) => tracing::warn!(
-                "cannot read the identity of founding member {} at {}: {error}",
+                "cannot read the identity of founding node {} at {}: {error}",
                 founder.node_id,
                 founder.peer_address
             ),
@@ -100,7 +100,7 @@ impl<R: AsyncRuntime> BootstrapTask<R> {
         };
         let members: BTreeMap<NodeId, Member> = founders.iter().filter_map(member).collect();
         match self.shared.initialize(members).await {
-            Ok(true) => tracing::info!("founded the cluster with {} members", founders.len()),
+            Ok(true) => tracing::info!("founded the cluster with {} nodes", founders.len()),
             Ok(false) => {}
             Err(error) => {
                 self.shared.fail(format!("cannot found the cluster: {error}"));
@@ -125,12 +125,12 @@ impl<R: AsyncRuntime> BootstrapTask<R> {
                     Ok(_) => {}
                     Err(PeerError::WrongIdentity(why)) => {
                         self.shared.fail(format!(
-                            "this node cannot join the cluster of the member at {seed}: {why}. Correct cluster_id or \
-                             members, and start again with an empty data directory"
+                            "this node cannot join the cluster of the node at {seed}: {why}. Correct cluster_id or \
+                             nodes, and start again with an empty data directory"
                         ));
                         return;
                     }
-                    Err(error) => tracing::debug!("waiting for the member at {seed}: {error}"),
+                    Err(error) => tracing::debug!("waiting for the node at {seed}: {error}"),
                 }
             }
             R::sleep(FOUND_POLL).await;
@@ -147,7 +147,7 @@ impl<R: AsyncRuntime> BootstrapTask<R> {
         let taken = mine.is_some_and(|m| m.disk_id[..] != self.me.disk_id.to_bytes());
         if taken {
             self.shared.fail(format!(
-                "node {} is already a member of the cluster, with another disk than this one ({}). This disk is empty, \
+                "node {} is already in the cluster, with another disk than this one ({}). This disk is empty, \
                  so it must not take part under that id. Give this node a new id and an empty data directory, start it with --join, and run \
                  `holdfast member replace {0} --with NEW-ID --peer HOST:PORT`",
                 self.shared.me(),

@@ -240,7 +240,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             return Err(self.no_member_error(old));
         }
         if self.replica().read(|book| book.retired_members().count()) >= RETIRED_MEMBERS_MAX {
-            let why = format!("the cluster already remembers {RETIRED_MEMBERS_MAX} removed members");
+            let why = format!("the cluster already remembers {RETIRED_MEMBERS_MAX} removed nodes");
             return Err(MembershipError::Refused(why));
         }
         if existing.is_none() {
@@ -272,7 +272,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     fn no_member_error(&self, node_id: NodeId) -> MembershipError {
         MembershipError::NotFound(match self.find_removed_member(node_id) {
             Some(_) => format!("node {node_id} was removed from the cluster"),
-            None => format!("the cluster has no member {node_id}"),
+            None => format!("the cluster has no node {node_id}"),
         })
     }
 

@@ -42,8 +42,8 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         match identity.filter(|identity| identity.node_id == node_id) {
             Some(identity) if identity.disk_id != view.member.disk_id => {
                 Err(MembershipError::WrongIdentity(format!(
-                    "node {node_id} is a member already, with another disk than the node at {peer_address}. If its disk is \
-                     lost, start the node under a new id, and replace member {node_id} by it"
+                    "node {node_id} is in the cluster already, with another disk than the node at {peer_address}. If its disk is \
+                     lost, start the node under a new id, and replace node {node_id} by it"
                 )))
             }
             // It is the same node with the same disk. The caller may reach it at another address than the membership
@@ -52,7 +52,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             // The member may be about to come back.
             None if is_same_address => Ok(()),
             None => Err(MembershipError::WrongIdentity(format!(
-                "node {node_id} is a member already, at {at}. Give the new member another id"
+                "node {node_id} is in the cluster already, at {at}. Give the new node another id"
             ))),
         }
     }
@@ -112,7 +112,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         };
         if !answer.members.is_empty() && !answer.members.iter().any(knows_us) {
             return wrong(format!(
-                "{identity} at {peer_address} is a member of another cluster with the same name. Correct the address, or \
+                "{identity} at {peer_address} belongs to another cluster with the same name. Correct the address, or \
                  start the node with an empty data directory"
             ));
         }
@@ -137,7 +137,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         if supports < in_force {
             return Err(MembershipError::Refused(format!(
                 "node {node_id} runs an earlier release, which supports rules up to version {supports}. Version {in_force} \
-                 is active: start the node with the program of the other members"
+                 is active: start the node with the program of the other nodes"
             )));
         }
         Ok(())

@@ -123,7 +123,7 @@ impl MemberViews {
         let behind = ids(|view| view.answers && view.is_old_copy);
         let able = other_voters.len() - silent.len() - behind.len();
         if other_voters.is_empty() {
-            return Err(format!("node {id} is the only member that votes. Add another member first"));
+            return Err(format!("node {id} is the only node that votes. Add another node first"));
         }
         if able > other_voters.len() / 2 {
             return Ok(());
@@ -134,7 +134,7 @@ impl MemberViews {
             format!("Start node {} again, or remove it first", silent.join(" and node "))
         };
         Err(format!(
-            "without node {id}, only {able} of {} voting members could vote, and the cluster could stand still. {advice}",
+            "without node {id}, only {able} of {} voting nodes could vote, and the cluster could stand still. {advice}",
             other_voters.len()
         ))
     }
@@ -255,7 +255,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         let Some(duty) = views.next_duty() else { return };
         match self.perform_duty(&views, &duty).await {
             Ok(true) => {
-                tracing::info!(node = views.me, %duty, "changed the members");
+                tracing::info!(node = views.me, %duty, "changed the nodes");
                 // No call of an admin moves a member: it reports its addresses itself, and its disk proves who it is.
                 if let Duty::Readdress(id, member) = &duty
                     && let Ok(actor) = ActorName::new(format!("node-{id}"))
@@ -266,7 +266,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
                 }
             }
             Ok(false) => {}
-            Err(error) => tracing::debug!(node = views.me, %duty, "the members did not change: {error}"),
+            Err(error) => tracing::debug!(node = views.me, %duty, "the nodes did not change: {error}"),
         }
     }
 
@@ -407,7 +407,7 @@ mod tests {
         let old_copy = MemberView { is_old_copy: true, ..voter(3) };
         let why = views([voter(1), voter(2), old_copy]).check_removal(2).unwrap_err();
         assert!(why.contains("only 1 of 2") && why.contains("Wait until node 3 has caught up"), "{why}");
-        assert!(views([voter(1)]).check_removal(1).unwrap_err().contains("the only member that votes"));
+        assert!(views([voter(1)]).check_removal(1).unwrap_err().contains("the only node that votes"));
         // The retired member stays until the others are a quorum without it.
         assert_eq!(views([voter(1), retired(voter(2)), dead(voter(3))]).next_duty(), None);
         assert_eq!(views([voter(1), learner(2)]).check_removal(2), Ok(()));

@@ -183,8 +183,8 @@ impl SampleEncoder<'_> {
     fn encode_node_gauges(&mut self, sample: &Sample) -> fmt::Result {
         self.gauge("has_leader", "Whether the node knows a leader", sample.has_leader.into())?;
         self.gauge("is_leader", "Whether the node leads", sample.is_leader.into())?;
-        self.gauge("voters", "Members that vote; 0 if the node is no member yet", sample.voters)?;
-        self.gauge("learners", "Members without a vote", sample.learners)?;
+        self.gauge("voters", "Nodes that vote; 0 if the node has not joined yet", sample.voters)?;
+        self.gauge("learners", "Nodes without a vote", sample.learners)?;
         self.build_info(sample.rules_supported)?;
         self.gauge("rules_version", "The active rules version", sample.rules_version.into())?;
         self.gauge(
@@ -208,7 +208,7 @@ impl SampleEncoder<'_> {
         self.gauge("snapshot_index", "Last index that a snapshot covers", sample.snapshot_index)?;
         let lacks = "Whether the node lacks log entries that it had acknowledged; it has no vote then";
         self.gauge("raft_lacks_entries", lacks, sample.lacks_entries.into())?;
-        let copied = "Members with a second process that runs with a copy of their disk";
+        let copied = "Nodes with a second process that runs with a copy of their disk";
         self.gauge("raft_copied_disks", copied, sample.copied_disks)
     }
 
@@ -240,9 +240,9 @@ impl SampleEncoder<'_> {
         let wait =
             "Age of the oldest event that waits for a webhook; 0 if none waits or the node does not lead";
         self.seconds("webhook_wait", wait, i64::try_from(sample.webhook_wait_ms_max).ok())?;
-        self.seconds("clock_off", "The node's clock minus the members' time", sample.clock_off_ms)?;
+        self.seconds("clock_off", "The node's clock minus the nodes' time", sample.clock_off_ms)?;
         let unconfirmed =
-            "How far the members' clocks are ahead of the ledger's time, if it does not follow them";
+            "How far the nodes' clocks are ahead of the ledger's time, if it does not follow them";
         self.seconds("clocks_unconfirmed", unconfirmed, i64::try_from(sample.clocks_unconfirmed_ms).ok())
     }
 
@@ -358,14 +358,14 @@ impl SampleEncoder<'_> {
             "How often the leader refused to stamp because of its clock",
             counters.clock_faults,
         )?;
-        let diverged = "Members whose book differs from that of a majority";
+        let diverged = "Nodes whose book differs from that of a majority";
         self.counter("digest_mismatches", diverged, counters.digest_mismatches)?;
         let refused = "Connections refused before they had said who they are";
         self.counter("handshakes_refused", refused, sample.handshakes_refused)?;
         self.counter("log_syncs", "Syncs of the log to disk", sample.log_syncs)?;
         self.counter(
             "usage_rows_copied",
-            "Rows of the usage record that were copied from other members",
+            "Rows of the usage record that were copied from other nodes",
             sample.usage_rows_copied,
         )?;
         self.counter(

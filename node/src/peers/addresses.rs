@@ -142,10 +142,10 @@ mod tests {
         assert_eq!(moved.list_unchecked().len(), 1);
         moved.confirm_address(3, "b:1");
         moved.note(3, old.clone(), new, false);
-        assert!(moved.list_unchecked().is_empty(), "the member repeated what was checked already");
+        assert!(moved.list_unchecked().is_empty(), "the node repeated what was checked already");
         moved.note(3, old, newer, false);
         assert_eq!(moved.list_unchecked(), [(3, "c:1".to_owned())]);
         moved.forget(3);
-        assert!(moved.list_unchecked().is_empty(), "the member is back at its old address");
+        assert!(moved.list_unchecked().is_empty(), "the node is back at its old address");
     }
 }

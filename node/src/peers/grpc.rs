@@ -45,7 +45,7 @@ impl TlsFailures {
         let lacks_tls =
             || first_cause(status).is_some_and(|cause| cause.contains(NO_TLS)).then(|| NO_TLS.to_owned());
         let Some(why) = Refused::within(status).map(Refused::to_string).or_else(lacks_tls) else { return };
-        let sentence = format!("TLS with the member at {address} fails: {why} (docs/operate/tls.md)");
+        let sentence = format!("TLS with the node at {address} fails: {why} (docs/operate/tls.md)");
         let mut all = self.0.lock();
         all.retain(|_, (at, _)| at.elapsed() < TLS_REFUSAL_KEPT);
         let before = all.insert(address.to_owned(), (Instant::now(), sentence.clone()));
@@ -290,7 +290,7 @@ fn check_sender(sender: Option<NodeId>, from: Option<&v1::Identity>) -> Result<(
             let why = format!(
                 "the message says that it is from node {from}, but the certificate names node {sender}"
             );
-            tracing::warn!("refused a call of another member: {why}");
+            tracing::warn!("refused a call of another node: {why}");
             Err(PeerError::WrongIdentity(why))
         }
         _ => Ok(()),

@@ -154,10 +154,10 @@ impl fmt::Display for Attendance {
             return f.write_str("this node belongs to no cluster yet");
         }
         if self.has_quorum() {
-            return write!(f, "no leader at the moment; {answering} of {voters} members answered lately");
+            return write!(f, "no leader at the moment; {answering} of {voters} nodes answered lately");
         }
         let verb = if answering == 1 { "answers" } else { "answer" };
-        write!(f, "no quorum: {answering} of {voters} members {verb}")?;
+        write!(f, "no quorum: {answering} of {voters} nodes {verb}")?;
         for (at, (node_id, address)) in self.silent.iter().enumerate() {
             let before = if at == 0 { "; no answer from" } else { "," };
             write!(f, "{before} node {node_id} at {address}")?;
@@ -176,10 +176,10 @@ mod tests {
         let said = |voters, ids: &[NodeId]| Attendance { voters, silent: silent(ids) }.to_string();
         assert_eq!(
             said(3, &[2, 3]),
-            "no quorum: 1 of 3 members answers; no answer from node 2 at n2:1, node 3 at n3:1"
+            "no quorum: 1 of 3 nodes answers; no answer from node 2 at n2:1, node 3 at n3:1"
         );
-        assert!(said(5, &[2, 3, 4]).starts_with("no quorum: 2 of 5 members answer;"));
-        assert_eq!(said(3, &[2]), "no leader at the moment; 2 of 3 members answered lately");
+        assert!(said(5, &[2, 3, 4]).starts_with("no quorum: 2 of 5 nodes answer;"));
+        assert_eq!(said(3, &[2]), "no leader at the moment; 2 of 3 nodes answered lately");
         assert_eq!(said(0, &[]), "this node belongs to no cluster yet");
     }
 }

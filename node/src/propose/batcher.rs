@@ -201,8 +201,8 @@ impl<R: AsyncRuntime> Batcher<R> {
         self.wait_for_common_rules().await.unwrap_or_else(|| {
             let floor = self.leadership.floor();
             tracing::warn!(
-                "a member has not reported its rules version, so the new cluster begins with version {floor}; \
-                 run `holdfast upgrade finish` when all members are up"
+                "a node has not reported its rules version, so the new cluster begins with version {floor}; \
+                 run `holdfast upgrade finish` when all nodes are up"
             );
             floor
         })

@@ -172,7 +172,7 @@ fn explain_loss<R: AsyncRuntime>(shared: &Shared<R>, last: &LastLeader<R::Instan
         Some(Absence::Unreachable) => format!("the connection to leader {leader} was refused or broken"),
         Some(Absence::NotLeading) => format!("leader {leader} had restarted or stepped down"),
         None if silence < shared.timeouts.heartbeat * FAILOVER_HEARTBEATS => {
-            format!("other members had lost contact with leader {leader}")
+            format!("other nodes had lost contact with leader {leader}")
         }
         Some(Absence::Silent) | None => format!("leader {leader} was silent for {}", format(silence)),
     };

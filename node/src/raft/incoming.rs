@@ -164,7 +164,7 @@ impl<R: AsyncRuntime> PeerServer<R> {
             wire::decode_append::<R>(request)
         });
         let good = decoded.scan((), |(), item| async move {
-            item.inspect_err(|error| tracing::warn!("refused log entries from another member: {error}")).ok()
+            item.inspect_err(|error| tracing::warn!("refused log entries from another node: {error}")).ok()
         });
         let outcomes = self.raft()?.stream_append(good.boxed());
         let open = OpenStream(self.shared.clone(), from.node_id);

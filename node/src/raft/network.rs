@@ -398,7 +398,7 @@ impl<R: AsyncRuntime> Answers<'_, R> {
                     {
                         // Raft keeps the log entries while it sends them. When the stream has ended, Raft purges them and sends a
                         // snapshot.
-                        let why = "the member is so far behind that it gets a snapshot";
+                        let why = "the node is so far behind that it gets a snapshot";
                         return Some(Err(PeerError::Unreachable(why.into())));
                     }
                     return Some(

@@ -136,7 +136,7 @@ impl<R: AsyncRuntime> Shared<R> {
             )
         } else {
             format!(
-                "node id {} belonged to a member that was removed, and is never used again. Give this node a new id \
+                "node id {} belonged to a node that was removed, and is never used again. Give this node a new id \
                  and an empty data directory",
                 node.node_id
             )

@@ -354,7 +354,7 @@ impl<R: AsyncRuntime> Shared<R> {
         }
         match self.member(from.node_id) {
             Some(member) if member.disk_id != from.disk_id => Err(PeerError::WrongIdentity(format!(
-                "{from} is not the member: the membership has node {} on disk {}",
+                "{from} is unknown: the cluster has node {} on disk {}",
                 from.node_id, member.disk_id
             ))),
             Some(_) => {

@@ -115,7 +115,7 @@ pub enum StartError {
     /// The membership has this node id on another disk.
     #[error(
         "the cluster has node {node_id} on disk {member}, but this data directory is disk {here}, so it does not \
-         have the member's data. Replace the member under a new id"
+         have the node's data. Replace the node under a new id"
     )]
     OtherDisk {
         /// The node id.
@@ -126,7 +126,7 @@ pub enum StartError {
         here: DiskId,
     },
     /// The founding members do not include this node.
-    #[error("node {0} is not among the founding members; add it to the list, or correct the node id")]
+    #[error("node {0} is not among the founding nodes; add it to the list, or correct the node id")]
     NotAFounder(NodeId),
 }
 

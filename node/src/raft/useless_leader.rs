@@ -32,7 +32,7 @@ impl fmt::Display for Stall {
         let Stall { index, length, lacking } = self;
         write!(
             f,
-            "nothing can be committed: log entry {index} has waited for {} s, and the members {lacking:?} have not acknowledged it \
+            "nothing can be committed: log entry {index} has waited for {} s, and the nodes {lacking:?} have not acknowledged it \
              (docs/operate/runbook.md#nothing-is-committed)",
             length.as_secs()
         )

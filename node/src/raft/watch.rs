@@ -67,7 +67,7 @@ pub(super) async fn watch_core<R: AsyncRuntime>(
         }
         (Err(error), _) => format!(
             "{error}. No acknowledged command depends on the failed operation. Repair the disk, then start the node \
-             again. If the disk has lost data, replace this member under a new id"
+             again. If the disk has lost data, replace this node under a new id"
         ),
         (Ok(()), Err(fatal)) => format!("Raft has stopped: {fatal}"),
         (Ok(()), Ok(())) => "Raft has stopped without giving a reason; start the node again".to_owned(),

@@ -42,7 +42,7 @@ pub fn load(disk: &dyn Disk) -> io::Result<Acknowledged> {
         Err(error) => return Err(error),
     };
     Ok(found.unwrap_or_else(|| {
-        tracing::warn!("the file {FILE} is damaged or has a newer format; this node asks the other members");
+        tracing::warn!("the file {FILE} is damaged or has a newer format; this node asks the other nodes");
         Acknowledged::new()
     }))
 }

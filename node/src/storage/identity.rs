@@ -110,7 +110,7 @@ pub enum IdentityError {
     },
     /// The file is damaged.
     #[error(
-        "the data directory's identity file is damaged: {what}. Restore it, or replace this node by a new member"
+        "the data directory's identity file is damaged: {what}. Restore it, or replace this node by a new one"
     )]
     Damaged {
         /// What is wrong.
@@ -128,7 +128,7 @@ pub enum IdentityError {
     /// The directory is empty, and the node was started without `--bootstrap` or `--join`.
     #[error(
         "the data directory is empty. A node never founds a cluster by itself: start it once with --bootstrap \
-         (all founding members), or with --join (a new member under a new id)"
+         (all founding nodes), or with --join (a new node under a new id)"
     )]
     Empty,
     /// The directory has an identity already.

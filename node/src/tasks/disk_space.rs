@@ -55,7 +55,7 @@ pub(crate) async fn watch_disk_space<R: AsyncRuntime>(
                 // A follower stops now. A leader first hands over its role, and stops in a later round.
                 if !leadership.may_lead() {
                     shared.disk_usage.note_full();
-                    shared.fail("the disk is nearly full, and the other members can go on without this one");
+                    shared.fail("the disk is nearly full, and the other nodes can go on without this one");
                     return;
                 }
                 leadership.hand_over_to_successor("its disk is nearly full").await;

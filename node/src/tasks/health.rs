@@ -122,7 +122,7 @@ fn check_links<R: AsyncRuntime>(links: &mut Trouble<R::Instant>, shared: &Shared
     match links.check(problem.is_some(), Duration::ZERO) {
         LogAction::Nothing => {}
         LogAction::Warn => tracing::warn!(node = shared.me(), "{}", problem.unwrap_or_default()),
-        LogAction::End => tracing::info!(node = shared.me(), "no member answers too slowly any more"),
+        LogAction::End => tracing::info!(node = shared.me(), "no node answers too slowly any more"),
     }
 }
 
@@ -192,11 +192,11 @@ impl<I: Instant> ClockTroubles<I> {
             LogAction::Nothing => {}
             LogAction::Warn => tracing::warn!(
                 node,
-                "the members' clocks are {} ahead of the ledger's time, which does not follow such a step at once. If the \
+                "the nodes' clocks are {} ahead of the ledger's time, which does not follow such a step at once. If the \
                  clocks are right, run `holdfast clock accept`. If not, correct their time source",
                 format_duration(step_ms.unwrap_or_default())
             ),
-            LogAction::End => tracing::info!(node, "the members' clocks agree with the ledger's time again"),
+            LogAction::End => tracing::info!(node, "the nodes' clocks agree with the ledger's time again"),
         }
 
         // If not, is this node's clock alone wrong?
@@ -208,7 +208,7 @@ impl<I: Instant> ClockTroubles<I> {
                 let fault = ClockFault::Off { node_id: node, by_ms: off_ms.unwrap_or_default() };
                 tracing::warn!(node, "{fault}");
             }
-            LogAction::End => tracing::info!(node, "this node's clock agrees with the members' time again"),
+            LogAction::End => tracing::info!(node, "this node's clock agrees with the nodes' time again"),
         }
 
         // Are the members' clocks behind the ledger's time?
@@ -218,12 +218,12 @@ impl<I: Instant> ClockTroubles<I> {
             LogAction::Nothing => {}
             LogAction::Warn => tracing::warn!(
                 node,
-                "the members' clocks are {} behind the ledger's time, which never goes back. It runs {} % slower until they \
+                "the nodes' clocks are {} behind the ledger's time, which never goes back. It runs {} % slower until they \
                  agree. If the clocks are wrong, correct their time source",
                 format_duration(behind_ms),
                 100 / CLOCK_SLOWER
             ),
-            LogAction::End => tracing::info!(node, "the ledger's time agrees with the members' clocks again"),
+            LogAction::End => tracing::info!(node, "the ledger's time agrees with the nodes' clocks again"),
         }
     }
 }

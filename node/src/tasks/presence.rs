@@ -60,7 +60,7 @@ impl<R: AsyncRuntime> Presence<R> {
                         peer = current_addresses.peer,
                         client = current_addresses.client,
                         http = current_addresses.http,
-                        "this node has new addresses, and tells the other members"
+                        "this node has new addresses, and tells the other nodes"
                     );
                 }
                 // `true` marks the new addresses as checked, because they are this node's own.
@@ -92,7 +92,7 @@ impl<R: AsyncRuntime> Presence<R> {
             let answer = identify(&self.shared, self.transport.as_ref(), id, &address).await;
             match answer.and_then(|answer| wire::decode_identity(answer.identity)) {
                 Ok(found) if found.node_id == id && found.disk_id == member.disk_id => {
-                    tracing::info!(node = id, address, "a member has a new address");
+                    tracing::info!(node = id, address, "a node has a new address");
                     self.shared.moved.confirm_address(id, &address);
                 }
                 Ok(found) => tracing::debug!("{found} answers at {address}, the new address of node {id}"),

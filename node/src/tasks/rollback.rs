@@ -85,7 +85,7 @@ pub(crate) async fn save_acknowledgements<R: AsyncRuntime>(
                 shared.disk_usage.note_full();
             }
             shared.fail(format!(
-                "cannot store what the members have acknowledged: {error}. Repair the disk or make room, then start the \
+                "cannot store what the nodes have acknowledged: {error}. Repair the disk or make room, then start the \
                  node again"
             ));
             return;

@@ -18,8 +18,8 @@ pub enum RowsError {
     Gone(u64),
     /// This member lacks these rows.
     #[error(
-        "this member lacks rows {} to {} of the usage record, and copies them if another member has them; \
-         `holdfast usage verify` shows what each member has",
+        "this node lacks rows {} to {} of the usage record, and copies them if another node has them; \
+         `holdfast usage verify` shows what each node has",
         .0.start, .0.end - 1
     )]
     Lacks(Numbers),

@@ -200,8 +200,8 @@ fn a_removed_member_that_comes_back_is_told_so_and_disturbs_nobody() {
         sim.replace_disk(gone, SimDisk::new());
         sim.start(gone, RaftStartMode::Join(vec![format!("peer-{leader}:1")])).await.unwrap();
         let why = until_failed(&sim, gone).await;
-        assert!(why.contains(&format!("node id {gone} belonged to a member that was removed")), "{why}");
-        assert!(refused(add(&sim, gone).await).contains("belonged to a member"));
+        assert!(why.contains(&format!("node id {gone} belonged to a node that was removed")), "{why}");
+        assert!(refused(add(&sim, gone).await).contains("belonged to a node"));
         assert_eq!(members(&sim).len(), 2);
     });
 }
@@ -283,7 +283,7 @@ fn changes_that_would_stop_the_cluster_are_refused_with_what_to_do() {
         assert!(remove(&sim, dead).await.unwrap().done);
         assert!(remove(&sim, alive).await.unwrap().done);
         let why = refused(remove(&sim, leader).await);
-        assert!(why.contains("the only member that votes"), "{why}");
+        assert!(why.contains("the only node that votes"), "{why}");
 
         // The disk of the new member is so slow that it confirms nothing more.
         start_new(&mut sim, &[4]).await;

@@ -63,7 +63,7 @@ pub struct Audited {
 pub fn audit_problems(audited: &[Audited]) -> Vec<String> {
     let mut problems = Vec::new();
     if audited.is_empty() {
-        problems.push("no member was audited: the node that answered belongs to no cluster yet".to_owned());
+        problems.push("no node was audited: the node that answered belongs to no cluster yet".to_owned());
     }
     // For each revision, the first node that reported it, and that node's digest. Only digests of the same revision can
     // be compared.

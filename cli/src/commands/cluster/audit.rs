@@ -22,7 +22,7 @@ pub struct Args {}
 pub async fn run(settings: &Settings, _: Args) -> Outcome {
     let client = calls::client(settings)?;
     let list = client.members().await.map_err(|error| calls::failure("members", error))?;
-    let bar = progress("members audited");
+    let bar = progress("nodes audited");
     let audits = list.members.into_iter().map(async |member| {
         let audited =
             client.audit_members(vec![member], |what, error| calls::failure(what, error).problem).await;

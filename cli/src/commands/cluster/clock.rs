@@ -12,7 +12,7 @@ use crate::show::{format_rough_duration, instant};
 /// Commands on the members' clocks.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Confirm that the members' clocks are right, so that the ledger's time follows them. This machine's clock must show the same
+    /// Confirm that the nodes' clocks are right, so that the ledger's time follows them. This machine's clock must show the same
     Accept,
 }
 
@@ -38,14 +38,14 @@ fn text(ledger_ms: u64, clocks_ms: u64, moved_ms: u64) -> String {
     if behind_ms > AGREE_MS {
         let behind = format_rough_duration(behind_ms);
         return format!(
-            "the ledger's time is {now}, {behind} ahead of the members' clocks; it never goes back, and runs 10 % slower until they \
+            "the ledger's time is {now}, {behind} ahead of the nodes' clocks; it never goes back, and runs 10 % slower until they \
              agree\n"
         );
     }
     if moved_ms > AGREE_MS {
         format!("the ledger's time moved ahead by {} and is {now}\n", format_rough_duration(moved_ms))
     } else {
-        format!("the ledger's time already follows the members' clocks and is {now}\n")
+        format!("the ledger's time already follows the nodes' clocks and is {now}\n")
     }
 }
 
@@ -58,6 +58,6 @@ mod tests {
         let now_ms = 1_796_083_200_000;
         assert!(text(now_ms, now_ms, 28_800_000).contains("moved ahead by 8 h and is 2026-12-01T00:00:00Z"));
         assert!(text(now_ms, now_ms, 3).contains("already follows"));
-        assert!(text(now_ms + 28_800_000, now_ms, 0).contains("8 h ahead of the members' clocks"));
+        assert!(text(now_ms + 28_800_000, now_ms, 0).contains("8 h ahead of the nodes' clocks"));
     }
 }

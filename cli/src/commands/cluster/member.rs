@@ -20,12 +20,12 @@ const POLL: Duration = Duration::from_millis(200);
 /// Shortest time between two lines about the progress.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
 
-const LEAVING: &str = "the old member leaves as soon as the others are a quorum without it";
+const LEAVING: &str = "the old node leaves as soon as the others are a quorum without it";
 
 /// Commands on members.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List the members, as the first one that answers knows them; works without a leader
+    /// List the nodes, as the first one that answers knows them; works without a leader
     List,
     /// Add a node that runs with `serve --join`. It votes when it has the whole log
     Add {
@@ -44,42 +44,42 @@ pub enum Command {
         #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
         retry_for: Option<u64>,
     },
-    /// Give a member a vote that was added as a learner
+    /// Give a node a vote that was added as a learner
     Promote {
         /// Its node id
         id: u64,
     },
-    /// Remove a member permanently. Refused if the others would be no quorum without it
+    /// Remove a node permanently. Refused if the others would be no quorum without it
     Remove {
         /// Its node id
         id: u64,
-        /// Do not wait until another member has all rows of the usage record. Rows that only this member has are lost
+        /// Do not wait until another node has all rows of the usage record. Rows that only this node has are lost
         #[arg(long)]
         lose_rows: bool,
     },
-    /// Replace a member by a node that runs with `serve --join`: the new one gets its vote before the old one is removed
+    /// Replace a node by one that runs with `serve --join`: the new one gets its vote before the old one is removed
     Replace {
-        /// The node id of the member to remove. It may be dead
+        /// The id of the node to remove. It may be dead
         id: u64,
-        /// The node id of the new member
+        /// The id of the new node
         #[arg(long = "with", value_name = "ID")]
         new_id: u64,
-        /// Where the new member listens for peers: its peer.advertise, or else its peer.listen
+        /// Where the new node listens for peers: its peer.advertise, or else its peer.listen
         #[arg(long, value_name = "HOST:PORT")]
         peer: String,
         /// Do not wait until the old one is removed; the cluster removes it anyway
         #[arg(long)]
         no_wait: bool,
-        /// Do not wait until another member has all rows of the usage record. Rows that only the old member has are lost
+        /// Do not wait until another node has all rows of the usage record. Rows that only the old node has are lost
         #[arg(long, conflicts_with = "no_wait")]
         lose_rows: bool,
         /// Keep trying for this long if the leader or the new node cannot be reached, for example while its name is new
         #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
         retry_for: Option<u64>,
     },
-    /// Hand leadership to another member
+    /// Hand leadership to another node
     MoveLeader {
-        /// Its node id [default: the member with the longest log]
+        /// Its node id [default: the node with the longest log]
         id: Option<u64>,
     },
 }
@@ -142,10 +142,10 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 
 fn describe_addition(id: u64, change: &v1::MemberChange) -> String {
     match (has_vote(change), change.changed, change.done) {
-        (true, true, _) => format!("node {id} is a member and votes\n"),
-        (true, false, _) => format!("node {id} was a member already, and votes\n"),
-        (false, _, true) => format!("node {id} is a member without a vote\n"),
-        (false, _, false) => format!("node {id} is a member, and votes when it has the whole log\n"),
+        (true, true, _) => format!("node {id} is in the cluster and votes\n"),
+        (true, false, _) => format!("node {id} was in the cluster already, and votes\n"),
+        (false, _, true) => format!("node {id} is in the cluster without a vote\n"),
+        (false, _, false) => format!("node {id} is in the cluster, and votes when it has the whole log\n"),
     }
 }
 
@@ -228,9 +228,9 @@ where
 /// The progress of a joining member, as text.
 fn join_progress(change: &v1::MemberChange) -> String {
     match change.lag {
-        None => "waiting until the new member answers".to_owned(),
-        Some(lag) if !change.done => format!("the new member lacks {} log entries", group_digits(lag)),
-        Some(_) => format!("the new member lacks {}", describe_missing_rows(change)),
+        None => "waiting until the new node answers".to_owned(),
+        Some(lag) if !change.done => format!("the new node lacks {} log entries", group_digits(lag)),
+        Some(_) => format!("the new node lacks {}", describe_missing_rows(change)),
     }
 }
 

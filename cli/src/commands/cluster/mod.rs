@@ -11,15 +11,15 @@ pub mod upgrade;
 
 group! {
     "Cluster":
-    /// Show the state of every member: role, term, log, lag and clock
+    /// Show the state of every node: role, term, log, lag and clock
     status(Args) as_task,
     /// Check a running cluster and its gateways, and say what to do about each finding
     doctor(Args) as_task,
-    /// Check the accounts on every member, and compare the members' digests
+    /// Check the accounts on every node, and compare the nodes' digests
     audit(Args) as_task,
-    /// List the members of the cluster; add, promote, remove and replace them
+    /// List the nodes of the cluster; add, promote, remove and replace them
     member(Command) as_client,
-    /// Confirm the members' clocks after a large step
+    /// Confirm the nodes' clocks after a large step
     clock(Command) as_client,
     /// Take backups of the ledger, check them, and begin a new cluster with one
     snapshot(Command) as_is,

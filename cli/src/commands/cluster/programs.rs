@@ -21,7 +21,7 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Asks each member directly. If a member of an earlier release collected the answers, it would drop the fields
+    /// Asks each node directly. If a node of an earlier release collected the answers, it would drop the fields
     /// that it does not know.
     pub async fn ask(settings: &Settings, call: &RollCall) -> Outcome<Programs> {
         let client = calls::client(settings)?;

@@ -162,7 +162,7 @@ pub(super) fn list_address_notes(call: &RollCall) -> Vec<String> {
     for (member, present) in call.present() {
         if let Some(address) = &present.other_address {
             notes.push(format!(
-                "Node {} answers at {address}, but not at {}, its address in the cluster. If all members have new addresses, list \
+                "Node {} answers at {address}, but not at {}, its address in the cluster. If all nodes have new addresses, list \
                  them in `members` on each node (docs/operate/runbook.md#give-all-nodes-new-addresses).",
                 member.id, member.client_address
             ));
@@ -171,7 +171,7 @@ pub(super) fn list_address_notes(call: &RollCall) -> Vec<String> {
     notes
 }
 
-/// Notes on links between members that are slower than Raft's timers allow. Only the notes about the slowest link are kept,
+/// Notes on links between nodes that are slower than Raft's timers allow. Only the notes about the slowest link are kept,
 /// since the timers that the other notes advise would be too short.
 pub(super) fn list_slow_link_notes(call: &RollCall) -> Vec<String> {
     let slow =
@@ -226,7 +226,7 @@ pub(super) fn leader_note(call: &RollCall) -> Option<String> {
     match (call.leader(), attendance.has_quorum()) {
         (Some(_), true) => None,
         (Some(leader), false) => Some(format!(
-            "A member has heard from the leader, node {leader}, within the last seconds. Either the leader has just ended, or this \
+            "A node has heard from the leader, node {leader}, within the last seconds. Either the leader has just ended, or this \
              machine cannot reach it."
         )),
         (None, true) if !list_slow_link_notes(call).is_empty() => {
@@ -239,19 +239,19 @@ pub(super) fn leader_note(call: &RollCall) -> Option<String> {
             "No member leads at the moment. The members elect one within seconds; if not, look into their logs.".to_owned(),
         ),
         (None, false) => Some(format!(
-            "There is {attendance}. Nothing can be changed until more than half of the members run."
+            "There is {attendance}. Nothing can be changed until more than half of the nodes run."
         )),
     }
 }
 
-/// Reports only the first kind of problem that applies: a jump of the clocks that no operator has confirmed, members
+/// Reports only the first kind of problem that applies: a jump of the clocks that no operator has confirmed, nodes
 /// whose clock differs from the others, or a ledger time that is ahead of the leader's clock.
 pub(super) fn clock_notes(call: &RollCall) -> Vec<String> {
     let unconfirmed = call.present().find_map(|(_, present)| present.status.clocks_unconfirmed_ms);
     if let Some(ahead_ms) = unconfirmed {
         let ahead = format_rough_duration(ahead_ms);
         return vec![format!(
-            "The members' clocks are {ahead} ahead of the ledger's time, which does not follow such a step at once. If the clocks are \
+            "The nodes' clocks are {ahead} ahead of the ledger's time, which does not follow such a step at once. If the clocks are \
              right, run `holdfast clock accept`. If not, correct their time source."
         )];
     }
@@ -271,7 +271,7 @@ pub(super) fn clock_notes(call: &RollCall) -> Vec<String> {
     let ahead_ms = leader.map_or(0, |(_, present)| present.ledger_ms.saturating_sub(present.status.clock_ms));
     if ahead_ms > LEDGER_AHEAD_MS && notes.is_empty() {
         notes.push(format!(
-            "The ledger's time is {} ahead of the members' clocks. It never goes back, and runs 10 % slower until they agree.",
+            "The ledger's time is {} ahead of the nodes' clocks. It never goes back, and runs 10 % slower until they agree.",
             format_rough_duration(ahead_ms)
         ));
     }
@@ -314,12 +314,11 @@ mod tests {
         assert!(all.ends_with("gone\n"), "{all}");
         let alone = said(vec![present(1, None, healthy()), gone(2), gone(3)]);
         assert!(
-            alone
-                .contains("no quorum: 1 of 3 members answers; no answer from node 2 at n2:1, node 3 at n3:1"),
+            alone.contains("no quorum: 1 of 3 nodes answers; no answer from node 2 at n2:1, node 3 at n3:1"),
             "{alone}"
         );
         let electing = said(vec![present(1, None, healthy()), present(2, None, healthy()), gone(3)]);
-        assert!(electing.contains("No member leads at the moment"), "{electing}");
+        assert!(electing.contains("No node leads at the moment"), "{electing}");
     }
 
     /// While a cluster changes to closed access, some members accept a caller without a credential, and others do not.

@@ -11,9 +11,9 @@ use crate::settings::Settings;
 /// Commands on upgrades.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Show the active rules version, and the versions that members and gateways support
+    /// Show the active rules version, and the versions that nodes and gateways support
     Status,
-    /// Activate the newest rules version. All members and gateways must support it; afterwards no member can be downgraded
+    /// Activate the newest rules version. All nodes and gateways must support it; afterwards no node can be downgraded
     Finish {
         /// Finish even if some gateways do not support the version; those gateways keep their current plan
         #[arg(long)]
@@ -125,7 +125,7 @@ fn describe_next_step(status: &v1::UpgradeStatusResponse) -> String {
     let v1::UpgradeStatusResponse { rules_version, newest, .. } = status;
     match () {
         () if *rules_version == 0 => {
-            format!("The cluster's first command activates version {newest} if all members support it.")
+            format!("The cluster's first command activates version {newest} if all nodes support it.")
         }
         () if newest <= rules_version => "No node supports a newer version.".to_owned(),
         () if can_finish(status) => format!("`holdfast upgrade finish` activates version {newest}."),

@@ -242,7 +242,7 @@ async fn next_message<T>(stream: &mut Streaming<T>) -> Result<T, CallError> {
     let broken = |why: String| {
         CallError::Unavailable(Failure::new(
             ErrorReason::Unreachable,
-            format!("the member's answer broke off: {why}; try again"),
+            format!("the node's answer broke off: {why}; try again"),
         ))
     };
     let failed = |status: Status| match Failure::from_status(&status) {

@@ -409,7 +409,7 @@ impl Dialer {
                 Ok(list.into_inner())
             }
             Err(status) => {
-                tracing::debug!(member = %self.address, status = %status_text(&status), "the member did not list the cluster");
+                tracing::debug!(member = %self.address, status = %status_text(&status), "the node did not list the cluster");
                 // A member that gives a reason is within reach.
                 if Failure::from_status(&status).is_none() {
                     self.note_failure(began);

@@ -101,7 +101,7 @@ impl Dialer {
         *lock(&self.connection) =
             Some(Connection { channel: channel.clone(), carrying: Some(tunnel.carrying) });
         self.connecting.tunnels.fetch_add(1, Ordering::Relaxed);
-        tracing::warn!(leader = %self.address, carrier, "the leader cannot be reached directly, so calls go through another member");
+        tracing::warn!(leader = %self.address, carrier, "the leader cannot be reached directly, so calls go through another node");
         Ok(channel)
     }
 

@@ -145,7 +145,7 @@ impl Link {
             }
             Err(OpenError::Refused(failure)) => self.end_unsent(|| AttemptOutcome::Refused(failure.clone())),
             Err(OpenError::Unreachable(why)) => {
-                tracing::debug!(member = %self.dial.address(), %why, "the member cannot be reached");
+                tracing::debug!(member = %self.dial.address(), %why, "the node cannot be reached");
                 self.dial.forget_channel();
                 self.end_unsent(|| AttemptOutcome::NotSent(why.clone()));
             }
@@ -196,10 +196,10 @@ impl Link {
                 message = answers.message() => match message {
                     Ok(Some(message)) => {
                         if let Err(error) = self.on_message(&message) {
-                            return format!("a message of the member cannot be read: {error}");
+                            return format!("a message of the node cannot be read: {error}");
                         }
                     }
-                    Ok(None) => return "the member ended the stream".to_owned(),
+                    Ok(None) => return "the node ended the stream".to_owned(),
                     Err(status) => return status_text(&status),
                 },
                 taken = self.queue.recv_many(&mut self.fresh, room), if self.queue_is_open && room > 0 => {

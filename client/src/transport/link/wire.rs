@@ -30,5 +30,5 @@ pub(super) fn read_answers(
 
 /// Why an attempt counts as lost although its answer came.
 pub(crate) fn describe_unreadable_answer(error: &FieldError) -> String {
-    format!("the member's answer cannot be read: {error}")
+    format!("the node's answer cannot be read: {error}")
 }

@@ -79,10 +79,7 @@ pub(super) async fn get(call: &Call) -> Answer<Cluster> {
     let upgrade = call.client.with_deadline(ADMIN_MEMBER_DEADLINE).upgrade_status().await.ok();
     let mut notes: Vec<String> = status.members.iter().flat_map(notes).collect();
     notes.extend(
-        status
-            .leader
-            .is_none()
-            .then(|| "No member leads at the moment, so nothing can be changed.".to_owned()),
+        status.leader.is_none().then(|| "No node leads at the moment, so nothing can be changed.".to_owned()),
     );
     notes.extend(status.members.iter().filter_map(|status| exposed_member(status.member.as_ref()?, status)));
     notes.extend(upgrade.iter().flat_map(|status| &status.gateways).filter_map(exposed_gateway));

@@ -166,10 +166,10 @@ operations! {
     listUpstreams "GET /api/admin/upstreams" = models::upstreams, "The upstreams of this gateway, without their secrets";
     testUpstream "POST /api/admin/upstreams/{upstream}/test" = models::test, "Asks an upstream for its models, or else sends an empty chat. Costs nothing";
 
-    getCluster "GET /api/admin/cluster" = cluster::get, "The members, the leader, and each member's last audit";
+    getCluster "GET /api/admin/cluster" = cluster::get, "The nodes, the leader, and each node's last audit";
     listGateways "GET /api/admin/gateways" ? "after most" = cluster::gateways, "The gateways that have registered for emergency shards";
     listShards "GET /api/admin/shards" ? "tenant gateway after most" = cluster::shards, "The emergency shards that are out";
-    audit "POST /api/admin/audit" = cluster::audit, "Lets every member check its book. Changes nothing";
+    audit "POST /api/admin/audit" = cluster::audit, "Lets every node check its book. Changes nothing";
 }
 
 /// Adds the admin API to the description.

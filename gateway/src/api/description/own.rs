@@ -47,7 +47,7 @@ const OF_RECORD: &[(&str, &str)] = &[
         "Some of the rows are removed, for the reason in `cause`. `first_kept` is the number of the oldest row, and `covered_from` the earliest possible `from`",
     ),
     ("501", "The upgrade of the cluster is not finished, so it has no usage record"),
-    ("503", "The ledger is out of reach or busy, or no member has the rows now"),
+    ("503", "The ledger is out of reach or busy, or no node has the rows now"),
 ];
 
 pub(super) fn describe(all: &mut Description) {

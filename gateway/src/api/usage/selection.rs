@@ -147,7 +147,7 @@ pub(in crate::api) fn convert_record_error(error: CallError) -> ErrorAnswer {
             ErrorAnswer::new(StatusCode::CONFLICT, "other_record", detail)
         }
         Some(ErrorReason::Unsupported) if fact("lacks_from").is_some() => {
-            let detail = "the usage record has a gap in this time range, at all members that answer; ask for another range, or try again later";
+            let detail = "the usage record has a gap in this time range, at all nodes that answer; ask for another range, or try again later";
             let time =
                 |name| (name, fact(&format!("{name}_ms")).filter(|ms| *ms > 0).map(|ms| instant(ms).into()));
             let answer = ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "rows_missing", detail);
@@ -157,7 +157,7 @@ pub(in crate::api) fn convert_record_error(error: CallError) -> ErrorAnswer {
         }
         // The ledger's message names members, which is not for tenants.
         Some(ErrorReason::Unsupported) => {
-            let detail = "no member that answers can read these rows of the usage record";
+            let detail = "no node that answers can read these rows of the usage record";
             ErrorAnswer::new(StatusCode::NOT_IMPLEMENTED, "unsupported", detail)
         }
         _ => convert_read_error(error),

@@ -77,7 +77,7 @@ impl Caller {
         let refusal = |why: String| AuthenticationError::Refused(format!("the client certificate {why}"));
         if cluster != cluster_id {
             return Err(refusal(format!(
-                "is for cluster {cluster:?}, and this member belongs to {cluster_id:?}"
+                "is for cluster {cluster:?}, and this node belongs to {cluster_id:?}"
             )));
         }
         let role = match role {
@@ -186,7 +186,7 @@ impl From<AuthenticationError> for Failure {
     fn from(unproven: AuthenticationError) -> Self {
         let message = match unproven {
             AuthenticationError::NoCredential => {
-                "this member needs a credential (`authorization: Bearer …`; HOLDFAST_TOKEN) or a client certificate"
+                "this node needs a credential (`authorization: Bearer …`; HOLDFAST_TOKEN) or a client certificate"
                     .to_owned()
             }
             AuthenticationError::Unknown => {

@@ -111,7 +111,7 @@ impl Caller {
             return Ok(());
         }
         if !command.request_labels().of_credential.is_empty() {
-            let problem = "only gateways and operators can state them; the member knows those of a tenant's key by itself";
+            let problem = "only gateways and operators can state them; the node knows those of a tenant's key by itself";
             return Err(FieldError::new("credential_labels", problem).into());
         }
         let of_credential = cx.replica().read(|book| self.own_labels(book));

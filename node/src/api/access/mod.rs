@@ -253,7 +253,7 @@ impl Context {
             }
             Ok(caller) => denied_failure(&caller, rule),
             Err(AuthenticationError::Unknown) if claim.token.is_some() => AuthenticationError::Refused(
-                "this member takes no tokens: its configuration has no oidc.issuer".into(),
+                "this node takes no tokens: its configuration has no oidc.issuer".into(),
             )
             .into(),
             Err(unproven) => unproven.into(),
@@ -423,7 +423,7 @@ impl Context {
         }
         // Under load, some later entries are always still to be applied.
         if self.node.status().applied_index < committed {
-            let message = "this member has not applied the latest log entries yet; call another member";
+            let message = "this node has not applied the latest log entries yet; call another node";
             return Err(Failure::new(ErrorReason::NoLeader, message));
         }
         Ok(self.authenticate(claim, rule))

@@ -59,7 +59,7 @@ impl BackupsService {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let permit = self.cx.backups.try_acquire_permit().ok_or_else(|| {
             let message =
-                "this member already sends a backup; take this one from another member, or try again later";
+                "this node already sends a backup; take this one from another node, or try again later";
             Failure::new(ErrorReason::Overloaded, message).with_metadata("ceiling", "backups")
         })?;
         self.wait_for_read_point(at).await?;
@@ -101,7 +101,7 @@ impl BackupsService {
         while self.cx.replica().revision() < revision {
             if Instant::now() >= at {
                 let message =
-                    format!("this member has not applied revision {revision} in time; ask another member");
+                    format!("this node has not applied revision {revision} in time; ask another node");
                 return Err(Failure::new(ErrorReason::DroppedLate, message));
             }
             tokio::time::sleep(BACKUP_POLL).await;
@@ -145,7 +145,7 @@ impl BackupsService {
         let caller_cluster = &request.get_ref().cluster_id;
         if *caller_cluster != self.cx.cluster_id {
             let message =
-                format!("this member belongs to cluster {:?}, not to {caller_cluster:?}", self.cx.cluster_id);
+                format!("this node belongs to cluster {:?}, not to {caller_cluster:?}", self.cx.cluster_id);
             return Err(Failure::new(ErrorReason::WrongIdentity, message));
         }
         self.cx.wait_for_read_point(false, at).await?;
@@ -194,7 +194,7 @@ impl Context {
                 return Ok(status.members);
             }
             if Instant::now() >= at {
-                let message = "the members of the cluster are changing, so no backup was taken; try again when \
+                let message = "the nodes of the cluster are changing, so no backup was taken; try again when \
                                `holdfast member list` shows the result";
                 return Err(Failure::new(ErrorReason::DroppedLate, message));
             }

@@ -45,7 +45,7 @@ impl ClocksService {
         // Time also passes without a step.
         let moved_ms = clocks_ms.saturating_sub(before_ms).min(ledger_ms.saturating_sub(before_ms));
         let what = format!(
-            "the ledger's time follows the members' clocks, by a step of {}",
+            "the ledger's time follows the nodes' clocks, by a step of {}",
             format_duration(moved_ms)
         );
         self.cx.record_act("CLOCKS_ACCEPTED", what).await;
@@ -60,7 +60,7 @@ fn check(clocks_ms: u64, confirmed_ms: u64) -> Result<(), FieldError> {
         return Ok(());
     }
     let problem = format!(
-        "is {}, but the members' clocks show {}, a difference of {}; set the clock that is wrong, then try again",
+        "is {}, but the nodes' clocks show {}, a difference of {}; set the clock that is wrong, then try again",
         instant(confirmed_ms),
         instant(clocks_ms),
         format_duration(by_ms)

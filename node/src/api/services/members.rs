@@ -212,7 +212,7 @@ impl MembersService {
         let v1::ReplaceMemberRequest { id, new_id, peer_address } = request.into_inner();
         let new = new_member("new_id", new_id, &peer_address)?;
         if id == new_id {
-            let problem = format!("is {id}, the id of the member to replace; a new member needs a new id");
+            let problem = format!("is {id}, the id of the node to replace; a new node needs a new id");
             return Err(FieldError::new("new_id", problem).into());
         }
         let change =
@@ -285,10 +285,10 @@ impl MembersService {
                 Some(to) => Failure::new(
                     ErrorReason::WrongState,
                     format!(
-                        "node {to} does not answer or its disk hangs, so it cannot lead now; check it with `holdfast status`, or name another member"
+                        "node {to} does not answer or its disk hangs, so it cannot lead now; check it with `holdfast status`, or name another node"
                     ),
                 ),
-                None => Failure::new(ErrorReason::NoQuorum, "no other member can lead now; try again later"),
+                None => Failure::new(ErrorReason::NoQuorum, "no other node can lead now; try again later"),
             });
         };
 
@@ -296,7 +296,7 @@ impl MembersService {
         while node.leader().is_none_or(|leader| leader.node_id != next_leader) {
             if Instant::now() >= at {
                 let message = format!(
-                    "node {next_leader} does not lead yet, though this member asked it to; check who leads"
+                    "node {next_leader} does not lead yet, though this node asked it to; check who leads"
                 );
                 return Err(Failure::new(ErrorReason::TimedOut, message));
             }
@@ -315,12 +315,12 @@ impl MembersService {
 
     fn check_target(&self, to: u64) -> Result<(), FieldError> {
         match self.cx.node.status().members.iter().find(|member| member.node_id == to) {
-            None => Err(FieldError::new("to", format!("is {to}, but the cluster has no such member"))),
+            None => Err(FieldError::new("to", format!("is {to}, but the cluster has no such node"))),
             Some(member) if !member.is_voter => {
-                Err(FieldError::new("to", format!("is {to}, but that member does not vote and cannot lead")))
+                Err(FieldError::new("to", format!("is {to}, but that node does not vote and cannot lead")))
             }
             Some(member) if member.lacks_until.is_some() => {
-                let problem = format!("is {to}, but that member lacks log entries and cannot lead yet");
+                let problem = format!("is {to}, but that node lacks log entries and cannot lead yet");
                 Err(FieldError::new("to", problem))
             }
             Some(_) => Ok(()),
@@ -366,7 +366,7 @@ fn new_member<'a>(field: &str, node_id: u64, peer_address: &'a str) -> Result<Ne
     let wrong = |problem| FieldError::new("peer_address", format!("is {peer_address:?}; {problem}"));
     let at: Address = peer_address.parse().map_err(wrong)?;
     if at.port == 0 || at.is_wildcard() {
-        return Err(wrong("must be an address that the other members can connect to"));
+        return Err(wrong("must be an address that the other nodes can connect to"));
     }
     Ok(NewMember { node_id, peer_address, stays_learner: false })
 }

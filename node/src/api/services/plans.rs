@@ -406,7 +406,7 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 fn make_late_failure() -> Failure {
-    Failure::new(ErrorReason::DroppedLate, "the deadline passed before this member had read the plan")
+    Failure::new(ErrorReason::DroppedLate, "the deadline passed before this node had read the plan")
 }
 
 /// If `from` is the active plan, the answer also warns about the effects of publishing `to`: lost balances,

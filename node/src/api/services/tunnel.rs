@@ -113,7 +113,7 @@ impl TunnelService {
 fn unreachable(node_id: u64, error: &std::io::Error) -> Failure {
     Failure::new(
         ErrorReason::Unreachable,
-        format!("this member does not reach the client port of node {node_id}: {error}"),
+        format!("this node does not reach the client port of node {node_id}: {error}"),
     )
 }
 

@@ -194,7 +194,7 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore<R> {
         if let Some(committed) = self.log.committed()?.filter(|committed| Some(committed.index) > keep) {
             return Err(io::Error::other(format!(
                 "the leader asks this node to remove its log from entry {} on, but entry {} was committed: another \
-                 member has lost data that it acknowledged. This node stops and keeps its log. Find the member \
+                 node has lost data that it acknowledged. This node stops and keeps its log. Find the node \
                  whose disk lost data, and replace it under a new id",
                 keep.map_or(0, |keep| keep + 1),
                 committed.index

@@ -137,7 +137,7 @@ mod tests {
             SimRuntime::sleep(TRANSFER_REMEMBERED).await;
             assert_eq!(needs.last_unneeded_index(), Some(70));
             drop(new);
-            assert_eq!(needs.last_unneeded_index(), Some(70), "the member asks for the next entries");
+            assert_eq!(needs.last_unneeded_index(), Some(70), "the node asks for the next entries");
             SimRuntime::sleep(TRANSFER_REMEMBERED).await;
             assert_eq!(needs.last_unneeded_index(), None);
         });

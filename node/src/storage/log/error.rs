@@ -13,7 +13,7 @@ pub enum LogOpenError {
     #[error(
         "{file} is damaged at byte {offset} (frame {seq}, which had been synced): {what}. Nothing was changed. \
          A node must not take part after its log lost data: restore the file from the same disk, or replace \
-         this node by a new member under a new id"
+         this node by a new one under a new id"
     )]
     Damaged {
         /// The segment's path.
@@ -45,7 +45,7 @@ pub enum LogOpenError {
     /// Segments or the whole log are missing.
     #[error(
         "{what}. Nothing was changed. A node must not take part after its log lost data: restore the files from \
-         the same disk, or replace this node by a new member under a new id"
+         the same disk, or replace this node by a new one under a new id"
     )]
     Missing {
         /// What is missing.

@@ -11,7 +11,7 @@ pub enum SnapshotError {
     /// The snapshot is damaged.
     #[error(
         "{file} is damaged at byte {offset}: {what}. Nothing was changed. An older snapshot cannot replace it, because the \
-         log between them was deleted: restore the file, or replace this node by a new member under a new id"
+         log between them was deleted: restore the file, or replace this node by a new one under a new id"
     )]
     Damaged {
         /// The snapshot's path.

@@ -83,7 +83,7 @@ impl Segment {
             file,
             first,
             last,
-            "rows of the usage record are damaged; this node copies them from another member"
+            "rows of the usage record are damaged; this node copies them from another node"
         );
         self.damaged.push(numbers);
     }

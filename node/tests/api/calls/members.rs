@@ -53,15 +53,15 @@ async fn a_wrong_wish_is_refused_and_changes_nothing() {
     let wrong = ErrorReason::WrongIdentity;
     assert_refused(members.add(add(4, &own)).await, wrong, "node 1 of cluster \"test\"");
     assert_refused(members.add(add(4, &strange)).await, wrong, "belongs to another cluster");
-    assert_refused(members.add(add(1, &strange)).await, wrong, "node 1 is a member already");
+    assert_refused(members.add(add(1, &strange)).await, wrong, "node 1 is in the cluster already");
     let replace = v1::ReplaceMemberRequest { id: 9, new_id: 4, peer_address: strange };
-    assert_refused(members.replace(replace).await, ErrorReason::NotFound, "no member 9");
+    assert_refused(members.replace(replace).await, ErrorReason::NotFound, "no node 9");
     let promote = v1::PromoteMemberRequest { id: 9 };
-    assert_refused(members.promote(promote).await, ErrorReason::NotFound, "no member 9");
+    assert_refused(members.promote(promote).await, ErrorReason::NotFound, "no node 9");
     let remove = |id| v1::RemoveMemberRequest { id, ..Default::default() };
-    assert_refused(members.remove(remove(9)).await, ErrorReason::NotFound, "no member 9");
+    assert_refused(members.remove(remove(9)).await, ErrorReason::NotFound, "no node 9");
     let last = members.remove(remove(1)).await;
-    assert_refused(last, ErrorReason::WrongState, "the only member that votes");
+    assert_refused(last, ErrorReason::WrongState, "the only node that votes");
 
     let again = members.add(add(1, &own)).await.unwrap().into_inner();
     assert!(!again.changed && again.done && again.member.unwrap().voter);
@@ -85,7 +85,7 @@ async fn every_member_can_move_to_a_new_address() {
         let config = config.clone();
         cluster.start(i);
         let other = cluster.channel((i + 1) % 3);
-        eventually("the other members know the new address", async || {
+        eventually("the other nodes know the new address", async || {
             let list =
                 MembersClient::new(other.clone()).list(v1::ListMembersRequest {}).await.ok()?.into_inner();
             let moved = list.members.into_iter().find(|member| member.id == i as u64 + 1)?;

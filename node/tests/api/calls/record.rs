@@ -71,7 +71,7 @@ fn segments(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
 }
 
 async fn clean(client: &Client) {
-    eventually("every member has the whole record", async || {
+    eventually("every node has the whole record", async || {
         client.verify_usage(|_, _, _| {}).await.ok().filter(|verified| verified.is_clean())
     })
     .await;

@@ -78,7 +78,7 @@ test("a failover and the restarted node show on the open overview, and under Clu
   await admin.arrives("Cluster");
   await admin.sees(/Node \d took over (just now|.* ago)/);
   await admin.sees(/^Since \w+ \d/, admin.page.locator(".tile", { hasText: /^Leader/ }));
-  const marks = admin.find("table", "Members").locator(".badge.warn");
+  const marks = admin.find("table", "Nodes").locator(".badge.warn");
   await marks.waitFor();
   assert.match(await marks.innerText(), /just now|ago/);
   await inspect("a failover");

@@ -90,7 +90,7 @@ fn check_quorum(observed: &Observations, findings: &mut Findings) {
     }
     for note in status::group_member_messages(call, |status| &status.notes) {
         if note.contains(STALL_PAGE) {
-            findings.add(Problem, note, "Check the network between the members, and their disks.");
+            findings.add(Problem, note, "Check the network between the nodes, and their disks.");
         }
     }
     for note in status::list_address_notes(call) {
@@ -101,19 +101,15 @@ fn check_quorum(observed: &Observations, findings: &mut Findings) {
         );
     }
     for note in status::list_slow_link_notes(call) {
-        findings.add(
-            Problem,
-            note,
-            "`holdfast status --json` has all round trips, in each member's `links`.",
-        );
+        findings.add(Problem, note, "`holdfast status --json` has all round trips, in each node's `links`.");
     }
     super::elections::check(observed, findings);
     check_tunnels(observed, findings);
     check_each_member(observed, findings);
     let voters = call.attendance().voters;
     if voters < 3 && !(voters == 1 && observed.is_one_server) {
-        let text = format!("With {voters} voting, the cluster cannot lose a member.");
-        findings.add(Warning, text, "Run three members (docs/operate/runbook.md#grow-and-shrink).");
+        let text = format!("With {voters} voting, the cluster cannot lose a node.");
+        findings.add(Warning, text, "Run three nodes (docs/operate/runbook.md#grow-and-shrink).");
     }
 }
 
@@ -146,7 +142,7 @@ fn check_each_member(observed: &Observations, findings: &mut Findings) {
                 findings.add(Unchecked, &failure.problem, advice);
             }
             Err(failure) if call.present().any(|(_, present)| present.leader == Some(reply.member.id)) => {
-                let advice = "Other members hear it as their leader, so check the network between this machine and it \
+                let advice = "Other nodes hear it as their leader, so check the network between this machine and it \
                               (docs/operate/runbook.md#a-client-does-not-reach-the-leader).";
                 findings.add(Problem, &failure.problem, advice);
             }
@@ -188,16 +184,16 @@ fn check_gateways(observed: &Observations, findings: &mut Findings) {
     let is_connected = |name: &str| known_gateways.iter().any(|other| other.connected && other.name == name);
     for gone in known_gateways.iter().filter(|gateway| !is_connected(&gateway.name)) {
         let who = format!("gateway {} at {}", gone.name, gone.address);
-        findings.add_about(&who, Warning, "It has left the members within the last minute.", DOWN);
+        findings.add_about(&who, Warning, "It has left the cluster within the last minute.", DOWN);
     }
     if known_gateways.is_empty() && observed.gateways.is_empty() && observed.programs.failed.is_empty() {
-        findings.add(Warning, "No gateway is connected to a member that answers.", DOWN);
+        findings.add(Warning, "No gateway is connected to a node that answers.", DOWN);
     }
     if !observed.programs.failed.is_empty() || observed.call.members.iter().any(|reply| reply.answer.is_err())
     {
         findings.add(
             Unchecked,
-            "Not all members have said which gateways follow them.",
+            "Not all nodes have said which gateways follow them.",
             "See the checks `quorum` and `versions`.",
         );
     }
@@ -234,12 +230,12 @@ fn check_clocks(observed: &Observations, findings: &mut Findings) {
         findings.add(Problem, note, "See docs/operate/runbook.md#wrong-clock.");
     }
     for (member, _) in observed.call.present().filter(|(_, present)| present.status.clock_off_ms.is_none()) {
-        let text = "Too few members answer it, so it cannot compare its clock with theirs.";
+        let text = "Too few nodes answer it, so it cannot compare its clock with theirs.";
         findings.add_about(
             &format!("node {}", member.id),
             Unchecked,
             text,
-            "See the check `quorum`, and repeat this command when a member leads.",
+            "See the check `quorum`, and repeat this command when a node leads.",
         );
     }
     for (who, page) in findings.pages(&observed.gateways) {
@@ -437,7 +433,7 @@ fn check_backups(observed: &Observations, findings: &mut Findings) {
         }
     }
     if !has_backups.is_empty() && !has_backups.contains(&true) {
-        let text = "No member that was checked has a schedule for backups, or a backup of the last day.";
+        let text = "No node that was checked has a schedule for backups, or a backup of the last day.";
         findings.add(Problem, text, "Set `backup.dir` (docs/operate/alerts.md#holdfastnobackup).");
     }
 }

@@ -57,7 +57,7 @@ pub fn check(observed: &Observations, findings: &mut Findings) {
     // Missing rows are only a warning while some member has all rows.
     let level = if missing.clone().all(|(_, rows)| rows > 0) { Problem } else { Warning };
     for (who, rows) in missing.filter(|(_, rows)| *rows > 0) {
-        let others = if level == Problem { "No member that answers" } else { "Another member" };
+        let others = if level == Problem { "No node that answers" } else { "Another node" };
         let text =
             format!("It lacks {} rows of the usage record. {others} has all rows.", group_digits(rows));
         findings.add_about(who, level, text, &format!("See {MISSING_PAGE}."));

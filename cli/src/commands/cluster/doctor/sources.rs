@@ -169,7 +169,7 @@ impl<'a> Reader<'a> {
         let v1::GatewayRules { name, address, .. } = gateway;
         let who = if name.is_empty() { format!("gateway at {address}") } else { format!("gateway {name}") };
         let Ok(url) = Url::parse(&gateway.url) else {
-            let why = "Its port is not known. It uses a tunnel, it is a program with a `Limiter`, or it or the member that it follows runs an earlier release.";
+            let why = "Its port is not known. It uses a tunnel, it is a program with a `Limiter`, or it or the node that it follows runs an earlier release.";
             return Source { who, read: Err(ScrapeError::new(why, NAME_IT)) };
         };
         // Any caller that may follow events can pretend to be a gateway. So the credential is sent only to a gateway

@@ -32,7 +32,7 @@ use crate::stopping::wait_for_signal;
 /// Commands on backups.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Take a backup of the whole ledger from a running cluster, or from one stopped member
+    /// Take a backup of the whole ledger from a running cluster, or from one stopped node
     Save(SaveArgs),
     /// Check every byte of a backup and show what is in it; needs no cluster
     Status(FileArgs),
@@ -51,7 +51,7 @@ pub struct SaveArgs {
     /// Leave out the usage record, which may be much larger than the ledger
     #[arg(long, conflicts_with_all = ["with_usage", "data_dir"])]
     without_usage: bool,
-    /// Read the data directory of one stopped member, if the quorum is lost permanently. Includes the usage record, changes nothing in
+    /// Read the data directory of one stopped node, if the quorum is lost permanently. Includes the usage record, changes nothing in
     /// the directory, and says what may be missing
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -76,7 +76,7 @@ pub struct RestoreArgs {
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = service::layer)]
     set: Vec<Layer>,
     /// For a step before each start of every node: succeed without a restore, unless this node has the lowest id of `members`, its
-    /// directory is empty, and no other member answers that the cluster runs
+    /// directory is empty, and no other node answers that the cluster runs
     #[arg(long)]
     if_needed: bool,
 }
@@ -234,7 +234,7 @@ async fn receive(
         let Some(advice) = failure.advice.clone().filter(|_| failure.kind == Kind::Unavailable) else {
             return failure;
         };
-        failure.advise(format!("{advice} If the quorum is lost for good, stop a member and use --data-dir."))
+        failure.advise(format!("{advice} If the quorum is lost for good, stop a node and use --data-dir."))
     };
     let backup = if with_usage { client.backup_with_usage().await } else { client.backup().await };
     let mut backup = backup.map_err(failed)?;
@@ -246,7 +246,7 @@ async fn receive(
         // While the total size is still 0, measure the progress in records.
         let (what, done, all) = match progress.bytes {
             0 if backup.received_bytes() > 0 => ("receiving", progress.records_written, progress.records),
-            0 => ("the member writes", progress.records_written, progress.records),
+            0 => ("the node writes", progress.records_written, progress.records),
             bytes => ("receiving", backup.received_bytes(), bytes),
         };
         bar.set_message(what);
@@ -306,7 +306,7 @@ fn restore_node(settings: &Settings, file: &Path, config: &NodeConfig, if_needed
     warnings::show(settings, document, &warnings, || {
         format!(
             "{} begins cluster {cluster_id:?} with the ledger of cluster {:?} at {}.\n\
-             Start node {node_id} with `holdfast serve` and the same configuration, then add the other members.\n\
+             Start node {node_id} with `holdfast serve` and the same configuration, then add the other nodes.\n\
              If the directory belongs to `holdfast up`, start `holdfast up` instead.\n",
             data_dir.display(),
             contents.head.cluster_id,

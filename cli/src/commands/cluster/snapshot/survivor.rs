@@ -87,7 +87,7 @@ fn notes(found: &Salvaged) -> Vec<String> {
              from there.",
             group_digits(index)
         ),
-        None => "Entries that only the other members had are missing. If these went on after that time, so is all that they booked."
+        None => "Entries that only the other nodes had are missing. If these went on after that time, so is all that they booked."
             .to_owned(),
     });
     notes

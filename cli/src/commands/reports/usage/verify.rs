@@ -29,7 +29,7 @@ pub async fn run(settings: &Settings) -> Outcome {
         "problems": problems,
     });
     let verdict = if is_clean {
-        "clean: the members have the same rows, and the rows add up to the accounts\n"
+        "clean: the nodes have the same rows, and the rows add up to the accounts\n"
     } else {
         ""
     };
@@ -44,7 +44,7 @@ pub async fn run(settings: &Settings) -> Outcome {
         .iter()
         .any(|(_, check)| check.as_ref().is_ok_and(|check| !missing_ranges(check).is_empty()));
     Err(if lacks_rows {
-        failure.advise("A member copies the rows that it lacks from another one. Verify again later.")
+        failure.advise("A node copies the rows that it lacks from another one. Verify again later.")
     } else {
         failure
     })

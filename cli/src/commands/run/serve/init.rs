@@ -86,7 +86,7 @@ fn format_config(config: &NodeConfig) -> String {
     let defaults = values(&NodeConfig::default());
     let mut text = String::from(
         "# A Holdfast node. docs/reference/configuration.md explains every key; a key that is missing here has its default.\n\
-         # The other members have the same cluster_id, members and access keys. Give gateways the same access.lower_case_users.\n",
+         # The other nodes have the same cluster_id, nodes and access keys. Give gateways the same access.lower_case_users.\n",
     );
     let is_written =
         |row: &(String, toml::Value)| ALWAYS.contains(&row.0.as_str()) || !defaults.contains(row);
@@ -103,13 +103,13 @@ fn next_steps(file: &Path, secret: Option<&str>) -> String {
     };
     format!(
         "written: {file}, and {secret} with the secret of the first admin\n\n\
-         1. Set the addresses and the members in {file}. Give each member a copy with its own node_id and addresses.\n\
-         2. Start the members: holdfast serve --config {file} --bootstrap\n\
+         1. Set the addresses and the nodes in {file}. Give each node a copy with its own node_id and addresses.\n\
+         2. Start the nodes: holdfast serve --config {file} --bootstrap\n\
          3. Make a key of your own: HOLDFAST_TOKEN=$(cat {secret}) holdfast key create NAME --admin\n\
-         4. Remove {secret}, and access.admin_hash from the configurations. The secret works until the members have restarted.\n\n\
+         4. Remove {secret}, and access.admin_hash from the configurations. The secret works until the nodes have restarted.\n\n\
          With certificates (docs/operate/tls.md), put ca.crl beside ca.pem. Then two commands on the machine of the authority take the access of a lost \
          certificate:\n\n   \
          holdfast cert revoke admin-ada.pem\n   \
-         scp ca.crl root@MEMBER:/etc/holdfast/      (to every member and gateway)\n"
+         scp ca.crl root@MEMBER:/etc/holdfast/      (to every node and gateway)\n"
     )
 }

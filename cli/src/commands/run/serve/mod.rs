@@ -34,7 +34,7 @@ pub struct Args {
     /// secret of the first admin goes to admin.key beside the configuration
     #[arg(long, conflicts_with = "check")]
     init: bool,
-    /// Create a new cluster with the configured members. Give this flag to each of them, only at their first start
+    /// Create a new cluster with the configured nodes. Give this flag to each of them, only at their first start
     #[arg(long, env = "HOLDFAST_BOOTSTRAP", value_parser = FalseyValueParser::new())]
     bootstrap: bool,
     /// Start a new node, with an empty data directory and a new id, that `holdfast member add` or `replace` takes into a cluster

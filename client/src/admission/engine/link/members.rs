@@ -80,7 +80,7 @@ impl Members {
         let members: Vec<&str> = list.members.iter().map(|member| member.client_address.as_str()).collect();
         tracing::warn!(
             members = members.join(","),
-            "no address in `endpoints` answers, so the gateway uses the members that it remembers; if members were replaced, \
+            "no address in `endpoints` answers, so the gateway uses the nodes that it remembers; if nodes were replaced, \
              correct `endpoints`"
         );
         self.client.learn_members(list);
@@ -101,7 +101,7 @@ impl Members {
             Err(error) => {
                 tracing::warn!(
                     file = %self.file.display(), %error,
-                    "the remembered members cannot be read; the gateway uses `endpoints` and writes the file again"
+                    "the remembered nodes cannot be read; the gateway uses `endpoints` and writes the file again"
                 );
                 None
             }
@@ -113,7 +113,7 @@ impl Members {
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write_file(&file, &remembered)).await {
             tracing::warn!(
                 file = %self.file.display(), %error,
-                "the members cannot be remembered; at its next start, the gateway needs a member in `endpoints`"
+                "the nodes cannot be remembered; at its next start, the gateway needs a node in `endpoints`"
             );
         }
     }

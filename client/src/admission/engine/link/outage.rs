@@ -114,7 +114,7 @@ impl OutageCause {
                 "the rate limiter cannot be reached, so the request was not served; try again later"
             }
             OutageCause::NoQuorum => {
-                "the rate limiter has no quorum: too few of its members work together, so the request was not served; try again later"
+                "the rate limiter has no quorum: too few of its nodes work together, so the request was not served; try again later"
             }
             OutageCause::Refused => {
                 "the rate limiter refuses the certificate or the key of this gateway, so the request was not served; the gateway's \

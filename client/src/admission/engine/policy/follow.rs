@@ -369,7 +369,7 @@ fn publish(
                 tracing::warn!(
                     generation, %problem,
                     "this gateway cannot read the active plan and uses an earlier one; start it with the program that the \
-                     members run"
+                     nodes run"
                 );
             }
         }

@@ -46,7 +46,7 @@ impl TenantRecords {
                 // Only the ledger decides by the record. The gateway needs it for the tenant's weight and for headers.
                 tracing::warn!(
                     tenant = tenant.as_str(), %error,
-                    "this gateway cannot read a tenant's record and leaves it out; start it with the program that the members run"
+                    "this gateway cannot read a tenant's record and leaves it out; start it with the program that the nodes run"
                 );
                 None
             }

@@ -30,7 +30,7 @@ impl PeopleService {
         let no_tokens = || {
             Failure::new(
                 ErrorReason::Unsupported,
-                "this member takes no tokens: its configuration has no oidc.issuer",
+                "this node takes no tokens: its configuration has no oidc.issuer",
             )
         };
         let verifier = self.cx.access.tokens.as_deref().ok_or_else(no_tokens)?;

@@ -103,7 +103,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
             let last = request.get_ref().compared.map_or(0, |compared| compared.last);
             while self.cx.node.record().kept().end <= last {
                 if Instant::now() + USAGE_FOLLOW_POLL >= at {
-                    let behind = format!("this member has not applied row {last} yet; try again");
+                    let behind = format!("this node has not applied row {last} yet; try again");
                     return Err(Failure::new(ErrorReason::Overloaded, behind));
                 }
                 tokio::time::sleep(USAGE_FOLLOW_POLL).await;

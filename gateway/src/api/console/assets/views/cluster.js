@@ -56,7 +56,7 @@ function health(cluster) {
   const audits = members.flatMap(({ last_audit }) => last_audit ?? []).sort((one, other) => Date.parse(other.at) - Date.parse(one.at));
   const hasFailed = audits.some(({ ok }) => !ok);
   const lags = members.flatMap((member) => member.lag ?? []).map(Number);
-  const rows = table("Members", members, [
+  const rows = table("Nodes", members, [
     { title: "Node", cell: ({ id, client }) => [h("b", {}, String(id)), " ", soft(name(client))] },
     {
       title: "Role",
@@ -81,7 +81,7 @@ function health(cluster) {
         note: [leader_since && h("div", {}, "Since ", time(leader_since)), rules_version !== null && `Rules version ${rules_version}`],
       },
       {
-        title: "Members that answer",
+        title: "Nodes that answer",
         figure: `${answering} of ${members.length}`,
         tone: answering < members.length ? "bad" : "",
         note: "More than half must answer",
@@ -97,7 +97,7 @@ function health(cluster) {
     failover && callout("warn", h("b", {}, `Node ${leader} took over`, leader_since && ` ${distance(leader_since)}`, "."), h("span", {}, sentence(failover))),
     upgradeReminder(cluster),
     notes.map((note) => callout("warn", note)),
-    card("Members", rows),
+    card("Nodes", rows),
   ];
 }
 
@@ -106,7 +106,7 @@ function audit() {
     /** @type {Audit} */
     const { ok, problems, nodes } = await send("POST", "audit");
     const verdict = ok
-      ? callout("good", h("b", {}, "Every account adds up, and the members agree."))
+      ? callout("good", h("b", {}, "Every account adds up, and the nodes agree."))
       : callout(
           "bad",
           h("b", {}, "The audit has found problems."),
