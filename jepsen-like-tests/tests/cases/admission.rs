@@ -41,7 +41,7 @@ fn a_settle_never_lets_a_reserve_slip_in() {
     };
     apply(&mut book, vec![Command::PublishPlan(publish)]);
     let command = |id: ReservationId, call| {
-        Command::from(command_of(&id.to_string(), &call, 1).expect("well formed").expect("a command"))
+        command_of(&id.to_string(), &call, 1).expect("well formed").expect("a command")
     };
     let mut rng = seed::stream(2, "case", 2);
     for round in 0..10_000u128 {

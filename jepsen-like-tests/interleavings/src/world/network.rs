@@ -66,7 +66,7 @@ impl World<'_> {
                 if self.late_left > 0 {
                     self.sent.push((outgoing.clone(), self.actors[actor_index].envelope.clone()));
                 }
-                self.actors[actor_index].envelope.around(outgoing.into())
+                self.actors[actor_index].envelope.around(outgoing)
             }
             (_, None) => return,
         };

@@ -198,7 +198,7 @@ impl World<'_> {
             _ => {}
         }
         let gateway = self.choices.index(self.routes.len());
-        self.log_step(|| format!("late: {}", words(&command.clone().into())));
+        self.log_step(|| format!("late: {}", words(&command)));
         self.call_as(envelope, gateway, command, attempts);
     }
 
