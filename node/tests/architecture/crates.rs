@@ -44,6 +44,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "tls",
         ],
     ),
+    ("review", &["client", "config", "proto", "spreadsheet", "yaml"]),
     ("gateway/stand-in", &["ports"]),
     (
         "gateway",
@@ -57,11 +58,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "open-files",
             "ports",
             "proto",
-            "spreadsheet",
+            "review",
             "stand-in",
             "tls",
             "wake-relay",
-            "yaml",
         ],
     ),
     (
@@ -77,6 +77,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "open-files",
             "ports",
             "proto",
+            "review",
             "spreadsheet",
             "stand-in",
             "tls",

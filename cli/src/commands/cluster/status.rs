@@ -229,14 +229,16 @@ pub(super) fn leader_note(call: &RollCall) -> Option<String> {
             "A node has heard from the leader, node {leader}, within the last seconds. Either the leader has just ended, or this \
              machine cannot reach it."
         )),
-        (None, true) if !list_slow_link_notes(call).is_empty() => {
-            Some("No member leads. Elections may keep failing while the links between the members are too slow.".to_owned())
-        }
+        (None, true) if !list_slow_link_notes(call).is_empty() => Some(
+            "No node leads. Elections may keep failing while the links between the nodes are too slow."
+                .to_owned(),
+        ),
         (None, true) if !list_address_notes(call).is_empty() => {
-            Some("No member leads. The members may not know each other's addresses.".to_owned())
+            Some("No node leads. The nodes may not know each other's addresses.".to_owned())
         }
         (None, true) => Some(
-            "No member leads at the moment. The members elect one within seconds; if not, look into their logs.".to_owned(),
+            "No node leads at the moment. The nodes elect one within seconds; if not, look into their logs."
+                .to_owned(),
         ),
         (None, false) => Some(format!(
             "There is {attendance}. Nothing can be changed until more than half of the nodes run."

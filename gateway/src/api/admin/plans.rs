@@ -85,7 +85,7 @@ pub(super) async fn check(_: &Call, PlanDocument { document }: PlanDocument) -> 
         (
             problems(&document),
             Review::of(&document)
-                .map(|review| review.warnings(&crate::describe_for_review()))
+                .map(|review| review.warnings(&crate::llm::describe_for_review()))
                 .unwrap_or_default(),
         )
     })
