@@ -351,6 +351,9 @@ pub const ENVOY_BOOKING_MAX: usize = 100_000;
 /// Envoy's reports of usage that may wait for the check of their credential. Each keeps the headers of its call.
 pub(crate) const ENVOY_UNCHECKED_MAX: u64 = 10_000;
 
+/// How many of these reports ask about their credential at a time. If all did, an outage could take all of the gateway's CPU.
+pub(crate) const ENVOY_UNCHECKED_ASKING_MAX: usize = 64;
+
 /// Pause between two checks of the credential of such a report.
 pub(crate) const ENVOY_UNCHECKED_PAUSE: Duration = Duration::from_secs(1);
 

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use holdfast_ceiling::Ceiling;
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
@@ -13,12 +14,13 @@ use super::access::{self, Access};
 use super::descriptors::DescribedRequest;
 use super::hold::{self, HoldMarker};
 use super::{EnvoyState, reports};
-use crate::limits::{ENVOY_UNCHECKED_MAX, ENVOY_UNCHECKED_PAUSE};
+use crate::limits::{ENVOY_UNCHECKED_ASKING_MAX, ENVOY_UNCHECKED_MAX, ENVOY_UNCHECKED_PAUSE};
 
 /// The usage whose credential is not checked yet.
 pub(super) struct UncheckedUsage {
     state: Arc<EnvoyState>,
     waiting: Ceiling,
+    turns: Semaphore,
     /// Cancelled when the port closes.
     closed: CancellationToken,
 }
@@ -26,7 +28,7 @@ pub(super) struct UncheckedUsage {
 impl UncheckedUsage {
     pub(super) fn new(state: Arc<EnvoyState>, closed: CancellationToken) -> Arc<Self> {
         let waiting = state.metrics.admission.ceilings.add("envoy_unchecked", ENVOY_UNCHECKED_MAX);
-        Arc::new(UncheckedUsage { state, waiting, closed })
+        Arc::new(UncheckedUsage { state, waiting, turns: Semaphore::new(ENVOY_UNCHECKED_ASKING_MAX), closed })
     }
 
     /// Books the usage in the background, if the credential in `metadata` turns out to be right.
@@ -54,6 +56,7 @@ impl UncheckedUsage {
 
     /// Whether the credential is right. Asks until the ledger answers, and for the last time after the port has closed.
     async fn wait_for_access(&self, described: &DescribedRequest, metadata: &MetadataMap) -> bool {
+        let _turn = self.closed.run_until_cancelled(self.turns.acquire()).await;
         loop {
             let is_last = self.closed.is_cancelled();
             match access::check_again(&self.state, metadata).await {
