@@ -85,7 +85,7 @@ impl<'a> Member<'a, '_> {
     /// Whether it names a file by its id or its address, other than a picture.
     fn links_document(&self) -> bool {
         if is_picture_address_member(self.parent, self.key) {
-            return self.read_address().is_some_and(|address| has_ending(&address, &DOCUMENT_ENDINGS));
+            return self.read_address().is_some_and(|address| may_be_document(&address));
         }
         let is_id = FILE_IDS.contains(&self.key) && self.value.starts_with('"');
         !self.is_in_picture
@@ -95,7 +95,7 @@ impl<'a> Member<'a, '_> {
     /// Whether it stands in the place of a picture, with an address that does not look like one.
     fn links_unclear_picture(&self) -> bool {
         is_picture_address_member(self.parent, self.key)
-            && self.read_address().is_some_and(|address| !has_ending(&address, &PICTURE_ENDINGS))
+            && self.read_address().is_some_and(|address| !is_picture_file(&address))
     }
 
     /// Whether it names content that the provider fetches, other than a picture.
@@ -115,10 +115,20 @@ impl<'a> Member<'a, '_> {
     }
 }
 
+fn has_ending(name: &str, known: &[&str]) -> bool {
+    name.rsplit_once('.')
+        .is_some_and(|(_, ending)| known.iter().any(|known| ending.eq_ignore_ascii_case(known)))
+}
+
 /// A provider may go by the end of the path, or by the end of the whole address.
-fn has_ending(address: &str, known: &[&str]) -> bool {
-    let mut endings = address.split(['?', '#']).filter_map(|part| part.rsplit_once('.'));
-    endings.any(|(_, ending)| known.iter().any(|known| ending.eq_ignore_ascii_case(known)))
+fn may_be_document(address: &str) -> bool {
+    address.split(['?', '#', ';']).any(|part| has_ending(part, &DOCUMENT_ENDINGS))
+}
+
+/// Only the path counts. A server ignores what it does not need of the rest, so a caller could add any ending there.
+fn is_picture_file(address: &str) -> bool {
+    let path = address.split(['?', '#', ';']).next().and_then(|front| front.splitn(4, '/').nth(3));
+    path.is_some_and(|path| has_ending(path, &PICTURE_ENDINGS))
 }
 
 impl Body {

@@ -109,6 +109,8 @@ async fn a_burst_of_linked_prompts_exceeds_its_budget_by_at_most_one() {
     for (path, mut body) in [
         (CHAT, as_picture("a.PDF?signed=1")),
         (CHAT, as_picture("download/7")),
+        (CHAT, as_picture("get?f=a.png")),
+        (CHAT, as_picture("7;.png")),
         (RESPONSES, json!({"input": by_url, "max_output_tokens": 100})),
         ("/v1/messages", json!({"messages": [{"role": "user", "content": [document]}], "max_tokens": 100})),
     ] {
