@@ -80,6 +80,12 @@ fn tenants_and_keys_show_that_they_are_stopped() {
     company.run("key remove ci");
     assert!(!company.run("key create ci --tenant lab").stderr.contains("freeze"));
     company.run("reserve lab --route chat --label key=ci");
+
+    add_route(&company);
+    company.run("route freeze new --tenant solo --reason abuse");
+    has(&company.run("key create one --tenant solo").stderr, "refused on the route \"new\"");
+    company.run("route freeze chat --tenant solo --reason abuse");
+    has(&company.run("key create both --tenant solo").stderr, "are refused, because a freeze");
 }
 
 #[test]

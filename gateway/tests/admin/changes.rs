@@ -60,6 +60,7 @@ async fn a_member_makes_a_key_spends_is_refused_and_gets_more_from_the_lead() {
     company.ask(201, &member, "POST /keys", json!({"name": "laptop"})).await;
     let rotated = company.ask(200, &member, &format!("POST /keys/{id}/rotate"), json!({})).await;
     assert_eq!(company.chat(rotated["secret"].as_str().unwrap()).await.status, 429);
+    assert!(rotated["warning"].as_str().unwrap().contains("are refused"), "{rotated}");
     company.ask(200, &lead, &format!("DELETE /keys/{id}"), Value::Null).await;
     assert_eq!(company.get("/amounts?limit=key").await["amounts"], json!([]));
 }

@@ -1,6 +1,7 @@
 //! Finds the freeze that stops a request.
 
 use crate::book::{Book, Path, RowKind};
+use crate::exact::Exact;
 use crate::ids::{RouteName, TenantId, UserId};
 use crate::labels::Labels;
 use crate::plan::{OtherNames, Route};
@@ -62,15 +63,22 @@ impl Book {
     ) -> Option<Freeze> {
         let routes = &self.plan()?.plan.routes;
         let is_enforced = |route: &&Route| route.rollout.lane(&route.name, tenant, user) == Lane::Enforced;
-        let all = routes.iter().all(|route| is_enforced(&route)).then(RouteName::all);
-        let enforced = routes.iter().filter(is_enforced).map(|route| route.name.clone());
-        all.into_iter().chain(enforced).find_map(|route| {
+        let find_on = |route: RouteName| {
             let request = FreezeScope::of_route(tenant.clone(), user.cloned(), route);
             let mut freeze =
                 self.show_freeze(self.find_widest_freeze(&request, &OtherNames::default(), labels)?);
             freeze.scope.route = request.route;
             Some(freeze)
-        })
+        };
+        let mut found = routes.iter().filter(is_enforced).filter_map(|route| find_on(route.name.clone()));
+        let mut first = found.next()?;
+        if found.count().plus(1) < routes.len() {
+            return Some(first);
+        }
+        if routes.len() > 1 {
+            first.scope.route = RouteName::all();
+        }
+        find_on(RouteName::all()).or(Some(first))
     }
 
     /// As [`Book::find_widest_freeze`], among the freezes with exactly this label.
