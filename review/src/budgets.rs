@@ -8,13 +8,14 @@ use holdfast_proto::convert::labels::tenant_flag;
 use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::credential::Holder;
 use holdfast_proto::ledger::labels::{KEY, Labels, LineageId};
-use holdfast_proto::ledger::plan::{LabelSource, Level, Limit, Override, Plan, PlanError, Rule, Scope};
+use holdfast_proto::ledger::plan::{
+    LabelSource, Level, Limit, Override, Plan, PlanError, Rule, Scope, part_contains,
+};
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::money::short_decimal;
 
 use super::Review;
 use super::labels::{has_audience_of, shortest_ms};
-use super::requests::covers;
 
 impl Review {
     /// Warns if the plan gives a limit a larger amount than a wider budget that counts the same requests.
@@ -142,9 +143,9 @@ fn list_wider_budgets<'a>(plan: &'a Plan, limit: &'a Limit) -> impl Iterator<Ite
             && scope.level <= limit.scope.level
             && !(scope.route || scope.model || scope.region)
             && wider.labels.iter().all(has_label)
-            && covers(&matches.route, &limit.matches.route)
-            && covers(&matches.model, &limit.matches.model)
-            && covers(&matches.region, &limit.matches.region)
+            && part_contains(&matches.route, &limit.matches.route)
+            && part_contains(&matches.model, &limit.matches.model)
+            && part_contains(&matches.region, &limit.matches.region)
             && has_audience_of(wider, limit)
     })
 }

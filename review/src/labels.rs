@@ -2,10 +2,11 @@
 
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::plan::{
-    Label, LabelSource, Limit, Period, PlanError, Rule, TenantRecord, pattern_matches,
+    Label, LabelSource, Limit, Period, PlanError, Rule, TenantRecord, part_contains, part_matches,
+    pattern_matches,
 };
 
-use super::requests::{Example, covers, part_fits};
+use super::requests::Example;
 use super::{Review, format_first_names, line};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -59,8 +60,8 @@ impl Review {
             let tier = plan.tier_of(Some(record)).map(|tier| tier.as_str());
             plan.limits.iter().find(|limit| {
                 relies_on(limit, name)
-                    && part_fits(&limit.audience.tenant, Some(tenant.as_str()))
-                    && part_fits(&limit.audience.tier, tier)
+                    && part_matches(&limit.audience.tenant, Some(tenant.as_str()))
+                    && part_matches(&limit.audience.tier, tier)
             })
         };
         let has_label =
@@ -131,9 +132,12 @@ impl Review {
 pub(super) fn has_audience_of(wider: &Limit, limit: &Limit) -> bool {
     let wider = &wider.audience;
     let own = &limit.audience;
-    covers(&wider.tenant, &own.tenant)
-        && covers(&wider.tier, &own.tier)
-        && wider.labels.iter().all(|(name, wider)| own.labels.get(name).is_some_and(|own| covers(wider, own)))
+    part_contains(&wider.tenant, &own.tenant)
+        && part_contains(&wider.tier, &own.tier)
+        && wider
+            .labels
+            .iter()
+            .all(|(name, wider)| own.labels.get(name).is_some_and(|own| part_contains(wider, own)))
 }
 
 /// Whether the limit is keyed by the label. With the label in its match, it is meant only for requests that have it.

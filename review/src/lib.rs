@@ -31,7 +31,7 @@ mod upstreams;
 use std::collections::BTreeMap;
 
 use holdfast_proto::ledger::Unit;
-use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError, pattern_matches};
+use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError, part_matches, pattern_matches};
 use holdfast_yaml::{Limits, Node, read_strict};
 
 pub use budgets::{about_new_key, above_a_wider_budget};
@@ -234,7 +234,7 @@ impl Review {
             return None;
         }
         let counts = |route| {
-            let fits = |matches: &Match| requests::part_fits(&matches.route, Some(route));
+            let fits = |matches: &Match| part_matches(&matches.route, Some(route));
             fits(&limit.matches) && self.plan.routes.iter().any(|route| fits(&route.matches))
         };
         let problem = "counts batches together with chats. A batch keeps its slot for hours, so batches can block all chats. Give this \

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_proto::ledger::plan::{Match, pattern_matches};
+use holdfast_proto::ledger::plan::{Match, part_matches};
 
 /// Most examples for one question. Only a plan with hundreds of patterns in several parts has more.
 pub const EXAMPLES_MAX: usize = 1 << 16;
@@ -25,9 +25,9 @@ pub struct Example {
 impl Example {
     /// Whether the match takes this request, and so all that it stands for.
     pub fn fits(&self, matches: &Match) -> bool {
-        part_fits(&matches.route, Some(&self.route))
-            && part_fits(&matches.model, self.model.as_deref())
-            && part_fits(&matches.region, self.region.as_deref())
+        part_matches(&matches.route, Some(&self.route))
+            && part_matches(&matches.model, self.model.as_deref())
+            && part_matches(&matches.region, self.region.as_deref())
     }
 }
 
@@ -37,7 +37,7 @@ pub fn examples(within: &[&Match], apart: &[&Match]) -> impl Iterator<Item = Exa
         let patterns = within.iter().chain(apart).flat_map(|matches| part(matches));
         let names: BTreeSet<_> = patterns.map(|pattern| Some(name_of(pattern))).chain([widest]).collect();
         let fits =
-            |name: &Option<String>| within.iter().all(|matches| part_fits(part(matches), name.as_deref()));
+            |name: &Option<String>| within.iter().all(|matches| part_matches(part(matches), name.as_deref()));
         names.into_iter().filter(fits).collect()
     };
     let routes = names(|matches| &matches.route, Some(ANY.to_string()));
@@ -68,16 +68,4 @@ pub fn name_of(pattern: &str) -> String {
 /// The prefix that an example stands for. `None`: it is one name.
 pub fn prefix_of(name: &str) -> Option<&str> {
     name.strip_suffix(ANY)
-}
-
-/// Whether the patterns `wider` match all that `patterns` match. An empty list matches everything.
-pub fn covers(wider: &[String], patterns: &[String]) -> bool {
-    let is_covered = |pattern: &String| part_fits(wider, Some(&name_of(pattern)));
-    wider.is_empty() || (!patterns.is_empty() && patterns.iter().all(is_covered))
-}
-
-/// Whether one part of a match takes the name.
-pub fn part_fits(patterns: &[String], name: Option<&str>) -> bool {
-    patterns.is_empty()
-        || name.is_some_and(|name| patterns.iter().any(|pattern| pattern_matches(pattern, name)))
 }

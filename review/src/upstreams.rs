@@ -1,6 +1,6 @@
 //! Checks the limits in a plan that weigh tokens: the quotas of providers, and rates.
 
-use holdfast_proto::ledger::plan::{Limit, PlanError, Rule, pattern_matches};
+use holdfast_proto::ledger::plan::{Limit, PlanError, Rule, parts_overlap};
 use holdfast_proto::ledger::unit::Unit;
 
 use super::Review;
@@ -42,24 +42,16 @@ impl Review {
     fn share_amount(&self, one: &Limit, other: &Limit) -> bool {
         let is_token_quota = |limit: &Limit| limit.is_upstream_limit() && limit.unit == Unit::Tokens;
         let have_same_callers = if is_token_quota(one) && is_token_quota(other) {
-            overlap(one.upstreams(), other.upstreams())
+            parts_overlap(one.upstreams(), other.upstreams())
         } else {
             // The gateway does not know all labels, so they do not keep two rates apart.
             one.is_rate()
                 && other.is_rate()
-                && overlap(&one.matches.route, &other.matches.route)
-                && overlap(&one.matches.region, &other.matches.region)
-                && overlap(&one.audience.tenant, &other.audience.tenant)
-                && overlap(&one.audience.tier, &other.audience.tier)
+                && parts_overlap(&one.matches.route, &other.matches.route)
+                && parts_overlap(&one.matches.region, &other.matches.region)
+                && parts_overlap(&one.audience.tenant, &other.audience.tenant)
+                && parts_overlap(&one.audience.tier, &other.audience.tier)
         };
-        have_same_callers && overlap(&one.matches.model, &other.matches.model)
+        have_same_callers && parts_overlap(&one.matches.model, &other.matches.model)
     }
-}
-
-/// Whether some name fits both lists of patterns. An empty list fits all names.
-fn overlap(one: &[String], other: &[String]) -> bool {
-    let covers = |wide: &str, narrow: &str| pattern_matches(wide, narrow.trim_end_matches('*'));
-    one.is_empty()
-        || other.is_empty()
-        || one.iter().any(|a| other.iter().any(|b| covers(a, b) || covers(b, a)))
 }

@@ -54,10 +54,7 @@ impl Match {
     pub(crate) fn contains(&self, other: &Match) -> bool {
         [(&self.route, &other.route), (&self.model, &other.model), (&self.region, &other.region)]
             .into_iter()
-            .all(|(wide, narrow)| {
-                let is_contained = |pattern: &String| wide.iter().any(|wide| pattern_contains(wide, pattern));
-                wide.is_empty() || (!narrow.is_empty() && narrow.iter().all(is_contained))
-            })
+            .all(|(wide, narrow)| part_contains(wide, narrow))
     }
 
     /// Whether some request with this route can match.
@@ -66,7 +63,8 @@ impl Match {
     }
 }
 
-pub(super) fn part_matches(patterns: &[String], value: Option<&str>) -> bool {
+/// Whether one part of a match takes a name. An empty part takes everything.
+pub fn part_matches(patterns: &[String], value: Option<&str>) -> bool {
     match value {
         _ if patterns.is_empty() => true,
         Some(value) => patterns.iter().any(|pattern| pattern_matches(pattern, value)),
@@ -74,8 +72,14 @@ pub(super) fn part_matches(patterns: &[String], value: Option<&str>) -> bool {
     }
 }
 
+/// Whether every name that fits `narrow` fits `wide` too.
+pub fn part_contains(wide: &[String], narrow: &[String]) -> bool {
+    let is_contained = |pattern: &String| wide.iter().any(|wide| pattern_contains(wide, pattern));
+    wide.is_empty() || (!narrow.is_empty() && narrow.iter().all(is_contained))
+}
+
 /// False if no name fits both parts.
-fn parts_overlap(one: &[String], other: &[String]) -> bool {
+pub fn parts_overlap(one: &[String], other: &[String]) -> bool {
     let overlap = |a: &str, b: &str| pattern_contains(a, b) || pattern_contains(b, a);
     one.is_empty() || other.is_empty() || one.iter().any(|a| other.iter().any(|b| overlap(a, b)))
 }

@@ -41,7 +41,9 @@ pub use error::PlanError;
 pub use gateway::{Degrade, OnUnavailable, Rewrite};
 pub use label::{Audience, LABELS_HEADER, Label, LabelSource};
 pub use limit::{Ladder, Level, Limit, Rule, Scope, Shape, Target};
-pub use matching::{Match, is_pattern, pattern_matches, pattern_of};
+pub use matching::{
+    Match, is_pattern, part_contains, part_matches, parts_overlap, pattern_matches, pattern_of,
+};
 pub use model_list::ModelList;
 pub use other_names::{OtherNames, OtherNamesError};
 pub use parse::{PLAN_SCHEMA, RECORD_SCHEMA, did_you_mean};

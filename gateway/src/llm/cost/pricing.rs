@@ -7,12 +7,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::{
-    AnsweredModel, ModelSettings, NameForms, Policy, ResolvedModel, is_free, is_router_name, make_bill,
-    resolve, strip_date, sum_token_prices,
+    AnsweredModel, NameForms, Policy, ResolvedModel, is_free, is_router_name, make_bill, strip_date,
+    sum_token_prices,
 };
-use holdfast_proto::ledger::plan::{
-    Bill, BillItem, CLASSES, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses,
-};
+use holdfast_proto::ledger::plan::{Bill, BillItem, CLASSES, Metered, Price, TOKENS_PER_PRICE, TokenClasses};
 
 use super::extras::scale_containers;
 use super::{
@@ -43,12 +41,6 @@ const USUAL_VALUES: [&str; 10] = [
 pub trait ModelResolver {
     /// The price of a model, and where it comes from.
     fn resolve(&self, model: &str) -> Arc<ResolvedModel>;
-}
-
-impl ModelResolver for PriceBook {
-    fn resolve(&self, model: &str) -> Arc<ResolvedModel> {
-        Arc::new(resolve(self, &ModelSettings::default(), model))
-    }
 }
 
 impl ModelResolver for Policy {

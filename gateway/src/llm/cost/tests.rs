@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+use holdfast_client::admission::engine::policy;
 use holdfast_proto::ledger::plan::{Bill, Plan, PriceBook};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -448,5 +449,11 @@ fn only_the_earlier_search_tool_pays_its_higher_fee() {
     for (tool, wanted) in [("web_search", 11_500), ("web_search_preview_2025_03_11", 26_500)] {
         let answer = json!({"output": [{"type": "web_search_call"}], "usage": usage(json!({}))});
         assert_eq!(bill(json!({"tools": [{"type": tool}]}), answer).cost(), wanted, "{tool}");
+    }
+}
+
+impl super::ModelResolver for PriceBook {
+    fn resolve(&self, model: &str) -> std::sync::Arc<policy::ResolvedModel> {
+        policy::resolve(self, &policy::ModelSettings::default(), model).into()
     }
 }
