@@ -253,4 +253,32 @@ async fn units_that_a_shard_has_not_held_are_booked_once() {
     world.cluster.start(0);
     eventually("no report waits", async || uses(&gateway, "waiting_reports", 0).await.then_some(())).await;
     assert_eq!(world.used("acme", "tokens").await, before + 500);
+    let request = v1::ReverseRequest {
+        id: new_id(&world).to_string(),
+        booking: id.to_string(),
+        amounts: Some(Amounts::NONE.with(Unit::Tokens, 500).into()),
+        actor: "ops".into(),
+        reason: "failed".into(),
+    };
+    world.ledger.reverse(request).await.unwrap();
+    assert_eq!(world.used("acme", "tokens").await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_correction_at_the_ledger_includes_the_units_that_were_not_held() {
+    let world = World::new(&plan("", TOKENS)).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let id = new_id(&world);
+    let body = json!({"route": "chat", "amounts": {"micros": 70}, "start": {}});
+    with(200, &reserve(&gateway, "acme", id, body).await);
+    with(
+        200,
+        &post(&gateway, "acme", id, "settle", json!({"used": {"tokens": 500}, "estimated": true})).await,
+    );
+    for (tokens, is_taken) in [(30, true), (30, true), (31, false)] {
+        let actual = Amounts::NONE.with(Unit::Tokens, tokens).with(Unit::Micros, 7);
+        let corrected = world.ledger.correct_by_id(id, actual, &holdfast_client::Details::NONE).await;
+        assert_eq!((corrected.is_ok(), world.used("acme", "tokens").await), (is_taken, 30));
+    }
+    world.audit().await;
 }

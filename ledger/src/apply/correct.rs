@@ -1,11 +1,12 @@
 //! The command `Correct`. A reservation may be settled with an estimate if its real usage is not known yet. This
 //! command replaces the estimate with the real usage, and books the difference. A reservation can be corrected only
-//! once.
+//! once. The report of what it has not held is corrected with it.
 
 use std::sync::Arc;
 
 use crate::answer::{Answer, Correction, Estimate, Refusal};
 use crate::apply::CommandOutcome;
+use crate::apply::report::is_report;
 use crate::apply::settle::{check_reserved, state_after_settlement};
 use crate::book::{Book, BookReservation, Withheld, keep_largest_debt};
 use crate::command::{Correct, Report};
@@ -24,14 +25,50 @@ impl Book {
         let state = self.current_state(&row);
         let Some(ended) = &row.ended else { return Err(Refusal::WrongState { state }) };
         // A report is an estimate only as a part of a reservation, and is corrected with that.
-        if row.estimate().is_some() && row.extras.as_ref().is_some_and(|extras| extras.reported) {
+        if row.estimate().is_some() && is_report(&row) {
             return Err(Refusal::Conflict { state });
         }
-        let actual = corrected_amounts(&row, &ended.actual, &correct.actual)?;
-        self.correct_usage(row_index, row, actual, &correct.details)
+        let Some((rest_index, rest)) = self.find_rest(&row) else {
+            let actual = corrected_amounts(&row, &ended.actual, &correct.actual)?;
+            return self.correct_usage(row_index, row, actual, &correct.details);
+        };
+
+        // Each unit goes to the row that has it. The report is checked before the reservation changes.
+        let (of_row, of_rest) = split_units(&correct.actual, &row, &rest);
+        let actual = corrected_amounts(&row, &ended.actual, &of_row)?;
+        let rest_before = rest.ended.as_ref().map_or(Amounts::NONE, |ended| ended.actual);
+        let rest_actual = corrected_amounts(&rest, &rest_before, &of_rest)?;
+        self.is_new_correction(&rest, &rest_actual)?;
+        self.touch_legs(&rest)?;
+        // The details describe the tokens, and go with them.
+        let mut details = [&correct.details, &Details::NONE];
+        if of_rest.get(Unit::Tokens).is_some_and(|tokens| tokens > 0) {
+            details.reverse();
+        }
+        let outcome = self.correct_usage(row_index, row, actual, details[0])?;
+        self.correct_usage(rest_index, rest, rest_actual, details[1])?;
+        Ok(outcome)
     }
 
-    /// Replaces the usage of a reservation that has ended.
+    /// False: the final usage is known already, and is the same.
+    ///
+    /// # Errors
+    /// The final usage is another one.
+    fn is_new_correction(&self, row: &BookReservation, actual: &Amounts) -> Result<bool, Refusal> {
+        let known = match row.estimate() {
+            Some(Estimate { correction: None }) => return Ok(true),
+            Some(Estimate { correction: Some(correction) }) => Some(correction.actual),
+            // The settlement was exact, so there is nothing to correct.
+            None => row.ended.as_ref().map(|ended| ended.actual),
+        };
+        if known == Some(*actual) {
+            Ok(false)
+        } else {
+            Err(Refusal::Conflict { state: self.current_state(row) })
+        }
+    }
+
+    /// Replaces the estimate of a reservation that has ended.
     pub(super) fn correct_usage(
         &mut self,
         row_index: u32,
@@ -39,20 +76,8 @@ impl Book {
         actual: Amounts,
         details: &Details,
     ) -> Result<CommandOutcome, Refusal> {
-        let state = self.current_state(&row);
-        let before = row.ended.as_ref().map_or(Amounts::NONE, |ended| ended.actual);
-        // The final usage, if it is known already. A command with the same usage is then a repetition, and any other is
-        // a conflict.
-        let known = match row.estimate() {
-            Some(Estimate { correction: None }) => None,
-            Some(Estimate { correction: Some(correction) }) => Some(correction.actual),
-            // The settlement was exact, so there is nothing to correct.
-            None => Some(before),
-        };
-        match known {
-            Some(known) if known == actual => return Ok(CommandOutcome::Reservation(row_index)),
-            Some(_) => return Err(Refusal::Conflict { state }),
-            None => {}
+        if !self.is_new_correction(&row, &actual)? {
+            return Ok(CommandOutcome::Reservation(row_index));
         }
         // After an operator's refund, the usage cannot be corrected.
         let has_late_refund = || {
@@ -60,8 +85,9 @@ impl Book {
                 && self.reversals.contains_key(&Report::late_id(row.id))
         };
         if self.reversals.contains_key(&row.id) || has_late_refund() {
-            return Err(Refusal::Reversal(Obstacle::Final(state)));
+            return Err(Refusal::Reversal(Obstacle::Final(self.current_state(&row))));
         }
+        let before = row.ended.as_ref().map_or(Amounts::NONE, |ended| ended.actual);
         let mut legs = self.touch_legs(&row)?;
         // The rate legs have booked another number, which a correction does not have.
         row.hold.remove_rate_legs(&mut legs);
@@ -120,6 +146,18 @@ impl Book {
         self.book_as_disputed(row, &more);
         (debts, withheld)
     }
+}
+
+/// Divides a usage between a reservation and the report of what it has not held.
+fn split_units(stated: &Amounts, row: &BookReservation, rest: &BookReservation) -> (Amounts, Amounts) {
+    let (mut of_row, mut of_rest) = (*stated, Amounts::NONE);
+    for unit in [Unit::Tokens, Unit::Micros] {
+        if row.reserved.get(unit).is_none() && rest.reserved.get(unit).is_some() {
+            of_rest.set(unit, stated.get(unit));
+            of_row.set(unit, None);
+        }
+    }
+    (of_row, of_rest)
 }
 
 /// The usage after a correction, per unit that was reserved: as reported, else as estimated. Slots are never corrected.

@@ -5,8 +5,8 @@
 //! they do for a settlement.
 //!
 //! A report with a [late key](Report::late_key) books what its reservation has not held. It shares that reservation's fate: if the
-//! settlement is an estimate, so is the report, and after the correction a second report replaces it. It is booked under
-//! the reservation's [late id](Report::late_id).
+//! settlement is an estimate, so is the report. It is booked under the reservation's [late id](Report::late_id), where a correction
+//! and a refund find it.
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ use crate::apply::correct::corrected_amounts;
 use crate::apply::{CommandOutcome, invalid};
 use crate::book::{AdmittedTerms, Book, BookReservation, Ceiling, HoldTimes, IdRow, Legs, Path};
 use crate::command::{Report, Reserve, Sender};
-use crate::ids::OperationId;
+use crate::ids::{OperationId, ReservationId, TenantId, UserId};
+use crate::limits::ID_AHEAD_MS;
 use crate::record::Lane;
 use crate::rules::{CORRECTED_RESTS, OPERATOR_REPORTS};
 use crate::shadow::{ShadowDecision, Undecided};
@@ -30,23 +31,28 @@ impl Book {
             key,
             ..Reserve::new(id, report.request.labels.named.digest_with(report.digest()), request)
         };
-        let continued = self.find_continued_reservation(report);
-        let late_id = continued.as_ref().map(|(_, row)| Report::late_id(row.id));
-        let settled = continued
-            .filter(|(_, row)| row.ended.is_some() && row.operation.is_some() && !row.is_run_by_gateway());
-        match (self.find_by_id_or_key(&reserve), &settled) {
-            (Some(IdRow::Reservation(row_index)), Some((_, settled))) => {
-                return self.repeat_rest(row_index, settled, report);
+        let continued_id = report.key.as_ref().and_then(Report::read_late_key);
+        let continued_id = continued_id.filter(|_| self.header.rules_version >= CORRECTED_RESTS);
+        let continued = continued_id.and_then(|id| self.require_reservation(id).ok()).map(|(_, row)| row);
+        // The book does not know a request that has run on a shard.
+        let may_continue = |continued_id: &ReservationId| match &continued {
+            Some(row) => is_of_subject(row, &report.request.tenant, report.request.user.as_ref()),
+            None => continued_id.time_ms() <= self.header.clock_ms.saturating_add(ID_AHEAD_MS),
+        };
+        let late_id = continued_id.filter(may_continue).map(Report::late_id);
+        let settled = continued.filter(|row| {
+            late_id.is_some() && row.ended.is_some() && row.operation.is_some() && !row.is_run_by_gateway()
+        });
+        match self.find_by_id_or_key(&reserve) {
+            Some(IdRow::Reservation(row_index)) if settled.is_some() => {
+                return self.repeat_rest(row_index, report);
             }
-            (Some(found), _) => return self.repeat_reserve(found, &reserve, false),
-            (None, Some((row_index, _))) if report.used().is_empty() => {
-                return Ok(CommandOutcome::Reservation(*row_index));
-            }
-            (None, _) => {}
+            Some(found) => return self.repeat_reserve(found, &reserve, false),
+            None => {}
         }
         let mut used = report.used();
-        let estimated = settled.filter(|(_, row)| row.estimate() == Some(&Estimate::default()));
-        if let Some((_, settled)) = &estimated {
+        let estimated = settled.filter(|row| row.estimate() == Some(&Estimate::default()));
+        if let Some(settled) = &estimated {
             // The correction may state a unit that the estimate lacks.
             for unit in
                 [Unit::Tokens, Unit::Micros].into_iter().filter(|unit| settled.reserved.get(*unit).is_none())
@@ -67,41 +73,30 @@ impl Book {
         })
     }
 
-    /// The reservation whose late key a report has, with its row index.
-    fn find_continued_reservation(&self, report: &Report) -> Option<(u32, BookReservation)> {
-        let id = Report::read_late_key(report.key.as_ref()?)
-            .filter(|_| self.header.rules_version >= CORRECTED_RESTS)?;
-        self.require_reservation(id).ok().filter(|(_, row)| is_of_subject(row, report))
+    /// The report of what a reservation has not held, with its row index.
+    pub(super) fn find_rest(&self, row: &BookReservation) -> Option<(u32, BookReservation)> {
+        if self.header.rules_version < CORRECTED_RESTS || row.is_run_by_gateway() {
+            return None;
+        }
+        let subject = &row.hold.subject;
+        let found = self.require_reservation(Report::late_id(row.id)).ok();
+        found.filter(|(_, rest)| {
+            is_report(rest) && is_of_subject(rest, &subject.tenant, subject.user.as_ref())
+        })
     }
 
     /// Answers a second report of what a reservation has not held. Only its usage is compared, because another gateway may
     /// know fewer of the request's names.
-    fn repeat_rest(
-        &mut self,
-        row_index: u32,
-        settled: &BookReservation,
-        report: &Report,
-    ) -> Result<CommandOutcome, Refusal> {
+    fn repeat_rest(&mut self, row_index: u32, report: &Report) -> Result<CommandOutcome, Refusal> {
         let (_, row) = self.require_reservation(self.reservations.get(row_index).id)?;
-        let conflict = Refusal::Conflict { state: self.current_state(&row) };
-        let is_rest =
-            row.extras.as_ref().is_some_and(|extras| extras.reported) && is_of_subject(&row, report);
-        let Some(before) = row.ended.as_ref().filter(|_| is_rest).map(|ended| ended.actual) else {
-            return Err(conflict);
-        };
-        let correction = row.estimate().and_then(|estimate| estimate.correction.as_ref());
-        let before = correction.map_or(before, |correction| correction.actual);
-        let Ok(actual) = corrected_amounts(&row, &before, &report.request.amounts) else {
-            return Err(conflict);
-        };
-        let is_corrected =
-            |row: &BookReservation| row.estimate().map(|estimate| estimate.correction.is_some());
-        if (is_corrected(settled), is_corrected(&row)) == (Some(true), Some(false)) {
-            self.correct_usage(row_index, row, actual, &report.details)
-        } else if actual == before {
+        let request = &report.request;
+        let has_same_usage = row.ended.as_ref().is_some_and(|ended| {
+            corrected_amounts(&row, &ended.actual, &request.amounts) == Ok(ended.actual)
+        });
+        if has_same_usage && is_report(&row) && is_of_subject(&row, &request.tenant, request.user.as_ref()) {
             Ok(CommandOutcome::Reservation(row_index))
         } else {
-            Err(conflict)
+            Err(Refusal::Conflict { state: self.current_state(&row) })
         }
     }
 
@@ -157,7 +152,10 @@ impl Book {
     }
 }
 
-fn is_of_subject(row: &BookReservation, report: &Report) -> bool {
-    let subject = &row.hold.subject;
-    subject.tenant == report.request.tenant && subject.user == report.request.user
+fn is_of_subject(row: &BookReservation, tenant: &TenantId, user: Option<&UserId>) -> bool {
+    row.hold.subject.tenant == *tenant && row.hold.subject.user.as_ref() == user
+}
+
+pub(super) fn is_report(row: &BookReservation) -> bool {
+    row.extras.as_ref().is_some_and(|extras| extras.reported)
 }

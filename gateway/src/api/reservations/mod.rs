@@ -27,7 +27,9 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use holdfast_client::core::OperationEnd;
-use holdfast_client::{CallError, Client, Command, Decided, Details, Done, State, Unknown, operation_of, v1};
+use holdfast_client::{
+    CallError, Client, Command, Decided, Details, Done, ErrorReason, State, Unit, Unknown, operation_of, v1,
+};
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::ledger::command::{Renew, Settle, Start};
 use holdfast_proto::ledger::ids::{OperationId, TenantId, UserId};
@@ -302,9 +304,17 @@ async fn correct(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer
         return Err(from_call_error(shard_reservation.not_correctable()));
     }
     let owner = call.require_ownership(id).await?;
-    let unheld = Unheld::split_off_correction(id, &owner.reserved, &mut used.0, &mut details);
     let client = call.client();
-    let decided = call.ask(client.correct_by_id(id, used.0, &details)).await.map_err(from_call_error)?;
+    let mut corrected = call.ask(client.correct_by_id(id, used.0, &details)).await;
+    // The ledger refuses a unit that neither the reservation nor its estimate had. That unit follows as a report.
+    let mut unheld = None;
+    if corrected.as_ref().is_err_and(|error| error.reason() == Some(ErrorReason::Invalid)) {
+        let money = used.0.get(Unit::Micros).filter(|_| owner.reserved.get(Unit::Micros).is_some());
+        unheld = Unheld::split_off(id, &owner.reserved, &mut used.0, &mut details);
+        used.0.set(Unit::Micros, money);
+        corrected = call.ask(client.correct_by_id(id, used.0, &details)).await;
+    }
+    let decided = corrected.map_err(from_call_error)?;
     call.report_unheld(&decided, owner.original, unheld).await?;
     tracing::debug!(%id, reason, "a caller has corrected its settlement");
     Ok(call.answer(&decided))

@@ -26,29 +26,10 @@ impl Unheld {
         stated: &mut Amounts,
         details: &mut Details,
     ) -> Option<Unheld> {
-        Some(Unheld::new(id, take_unheld(held, stated)?, details))
-    }
-
-    /// As [`Unheld::split_off`], for a correction. It makes the report final, also if it states none of these units.
-    pub fn split_off_correction(
-        id: ReservationId,
-        held: &Amounts,
-        stated: &mut Amounts,
-        details: &mut Details,
-    ) -> Option<Unheld> {
-        let mut used = Amounts::NONE;
-        for unit in [Unit::Tokens, Unit::Micros].into_iter().filter(|unit| held.get(*unit).is_none()) {
-            used.set(unit, stated.get(unit));
-            stated.set(unit, None);
-        }
-        (held.get(Unit::Tokens).is_none() || held.get(Unit::Micros).is_none())
-            .then(|| Unheld::new(id, used.with(Unit::Requests, 0), details))
-    }
-
-    fn new(id: ReservationId, used: Amounts, details: &mut Details) -> Unheld {
-        let has_tokens = used.get(Unit::Tokens).is_some_and(|tokens| tokens > 0);
+        let used = take_unheld(held, stated)?;
+        let has_tokens = used.get(Unit::Tokens).is_some();
         let details = if has_tokens { std::mem::replace(details, Details::NONE) } else { Details::NONE };
-        Unheld { used, details, id }
+        Some(Unheld { used, details, id })
     }
 }
 
