@@ -11,12 +11,12 @@ routes:
 
 # These amounts are those of the tier free.
 limits:
-  month: { scope: tenant, unit: credits, period: { limit: 1_000, every: month } }
+  month: { scope: tenant, unit: credits, period: { limit: 1_000, every: month, starts_on: anchor } }
   rate: { scope: tenant, unit: requests, bucket: { amount: 60, per: 1m } }
   # A slot is freed just after the response, so a customer's next request may have to wait for it.
   parallel: { scope: tenant, unit: slots, concurrency: 2, wait_max: 5s }
 
-# To upgrade a customer: holdfast tenant set acme --tier pro
+# To upgrade a customer, with a month from the 15th: holdfast tenant set acme --tier pro --anchor 2027-01-15
 tiers:
   free: {}
   pro: { limits: { month: 100_000, rate: 600, parallel: 20 } }

@@ -293,7 +293,15 @@ mod tests {
     fn force_is_advised_only_where_it_helps() {
         let advice = |change| {
             let limit = "month-tokens".parse().unwrap();
-            let loss = LimitLoss { limit, unit: Unit::Tokens, change, reservations: 1, held: 400, debt: 0 };
+            let loss = LimitLoss {
+                limit,
+                unit: Unit::Tokens,
+                change,
+                reservations: 1,
+                held: 400,
+                debt: 0,
+                credits: 0,
+            };
             let refusal = Refusal::Destructive { losses: vec![loss] };
             failure("x", CallError::Rejected(Answered::from(&refusal))).advice.unwrap()
         };

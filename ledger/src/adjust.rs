@@ -3,8 +3,11 @@
 
 use std::sync::Arc;
 
+use crate::answer::Refusal;
+use crate::apply::invalid;
 use crate::ids::{ActorName, AdjustmentId};
 use crate::labels::{Labels, LineageId};
+use crate::plan::Limit;
 use crate::record::LineageKey;
 use crate::unit::Unit;
 
@@ -46,6 +49,10 @@ pub enum Adjustment {
     Grant(u64),
     /// Lowers the capacity of the running epoch. The available part of the amount is forfeited. Never makes debt.
     Take(u64),
+    /// More lasting credits: repays debt, then fills `available`. They never expire.
+    GrantLasting(u64),
+    /// Removes unused lasting credits, up to this amount. Never makes debt.
+    TakeLasting(u64),
     /// More usage, as if it had been settled: taken from `available`, and the rest becomes debt.
     Charge(u64),
     /// Less usage than was booked in the running epoch: repays debt, then fills `available`.
@@ -64,6 +71,36 @@ pub enum Adjustment {
         /// The adjustment that began it.
         boost: AdjustmentId,
     },
+}
+
+impl Adjustment {
+    /// The same grant or take of lasting credits. `None` for other adjustments.
+    pub fn to_lasting(self) -> Option<Adjustment> {
+        match self {
+            Adjustment::Grant(amount) => Some(Adjustment::GrantLasting(amount)),
+            Adjustment::Take(amount) => Some(Adjustment::TakeLasting(amount)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_lasting(self) -> bool {
+        matches!(self, Adjustment::GrantLasting(_) | Adjustment::TakeLasting(_))
+    }
+
+    pub(crate) fn changes_usage(self) -> bool {
+        matches!(self, Adjustment::Charge(_) | Adjustment::Correct(_) | Adjustment::SetUsed(_))
+    }
+
+    /// Refuses lasting credits on a limit that does not accept them.
+    pub(crate) fn check_limit(self, limit: &Limit) -> Result<(), Refusal> {
+        if self.is_lasting() && !limit.takes_credits() {
+            return Err(invalid(
+                "lasting",
+                format!("needs a period limit with the scope tenant, and {} is none", limit.id),
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// The durable answer to an adjustment.
@@ -107,6 +144,8 @@ pub struct Standing {
     pub remaining: Option<u64>,
     /// The lineage's debt.
     pub debt: u64,
+    /// As [`crate::QuotaLine::lasting`].
+    pub lasting: u64,
 }
 
 /// A stored adjustment, by which the ledger recognizes a repeated command. It is kept until the ledger would refuse its

@@ -510,3 +510,9 @@ mod tests {
         assert_eq!(work(9), [256, 2_048, 128, 8_192]);
     }
 }
+
+/// How many balances with lasting credits a publish reads for each limit that it would lose.
+pub(crate) const CREDITED_READ_MAX: usize = 256;
+
+/// How many phases a balance with lasting credits keeps of one epoch. Beyond that, the oldest two become one.
+pub(crate) const PHASES_MAX: usize = 16;

@@ -21,6 +21,8 @@ pub struct LimitLoss {
     pub held: u128,
     /// Debt that would be lost, in `unit`.
     pub debt: u128,
+    /// Lasting credits that nobody could use any more, in `unit`. If many tenants have some, this is only a part.
+    pub credits: u128,
 }
 
 /// A change of a limit that loses its balances.
@@ -67,9 +69,16 @@ impl fmt::Display for LossyChange {
 
 impl fmt::Display for LimitLoss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let LimitLoss { limit: _, unit, change, reservations, held, debt } = self;
+        let LimitLoss { limit: _, unit, change, reservations, held, debt, credits } = self;
         let holders = if *reservations == 1 { "reservation holds" } else { "reservations hold" };
         write!(f, "{change}: {reservations} open {holders} {held} {unit} on it")?;
-        if *debt > 0 { write!(f, ", and its debt is {debt}") } else { Ok(()) }
+        if *debt > 0 {
+            write!(f, ", and its debt is {debt}")?;
+        }
+        if *credits > 0 {
+            write!(f, ", and tenants have lasting credits of at least {credits} there")
+        } else {
+            Ok(())
+        }
     }
 }

@@ -137,6 +137,8 @@ pub struct QuotaLine {
     pub limit_amount: Option<u64>,
     /// Available now; `None`: unlimited.
     pub remaining: Option<u64>,
+    /// The lasting credits within `remaining`. If the limit is unlimited, those that wait.
+    pub lasting: u64,
     /// The ratio of the ladder, parts per million, rounded down; over 1 000 000 when over the limit; 0 if unlimited.
     pub ratio_ppm: u64,
     /// The tier at this ratio; NORMAL without a ladder.

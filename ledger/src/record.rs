@@ -347,6 +347,34 @@ pub struct Lineage {
     pub in_shards: u128,
     /// Set if it is a bucket that was lowered while it lacked more than it can show now.
     pub shortfall: Option<Box<Shortfall>>,
+    /// `None`: it has no lasting credits, and none can return.
+    pub credits: Option<Box<Credits>>,
+}
+
+/// The lasting credits of a budget.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Credits {
+    /// The credits of the running epoch, including those that it has used.
+    pub amount: u128,
+    /// The phases of the running epoch that have ended, oldest first.
+    pub phases: Vec<Phase>,
+    /// What open reservations hold on the earlier accounts of the running epoch.
+    pub held_before: u128,
+    /// The phases of the previous epoch, if it has used credits. What was held at its end counts as used.
+    pub previous: Vec<Phase>,
+    /// The start of that epoch, ms.
+    pub previous_start_ms: u64,
+}
+
+/// A part of an epoch in which the allowance was the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Phase {
+    /// Its end, ms.
+    pub until_ms: u64,
+    /// The allowance. It is higher if usage was paid for that neither the allowance nor the credits covered.
+    pub allowance: u128,
+    /// The usage that was paid for in this phase.
+    pub used: u128,
 }
 
 /// What a bucket lacked beyond its lowered burst.

@@ -11,12 +11,13 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use crate::adjust::Adjustment;
 use crate::capacity::ReserveOptions;
 use crate::command::{Command, Request};
 use crate::credential::Holder;
 use crate::ids::{ModelName, RegionName, RouteName, TenantId, UserId, is_id};
 use crate::labels::Labels;
-use crate::plan::OtherNames;
+use crate::plan::{OtherNames, TenantRecord};
 use crate::record::{FreezeKind, FreezeScope, LineageKey};
 use crate::shard::ShardSubject;
 use crate::webhook::Webhook;
@@ -262,6 +263,12 @@ pub(crate) const ENDING_KEY_FREEZES: u32 = 17;
 /// The event of a credential says what has changed.
 pub(crate) const CREDENTIAL_CHANGES: u32 = 17;
 
+/// Periods may follow a tenant's anchor.
+pub const ANCHORS: u32 = 17;
+
+/// Adjustments of lasting credits.
+pub const LASTING_CREDITS: u32 = 17;
+
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: USAGE_RECORD, what: Cow::Borrowed("the usage record") };
 
@@ -286,6 +293,14 @@ pub(crate) fn need_of_freeze(kind: FreezeKind) -> Option<Need> {
         FreezeKind::Close => needs_version(FREEZE_KINDS, "the close of a tenant"),
         FreezeKind::Person => needs_version(FREEZE_KINDS, "the freeze of a person"),
     }
+}
+
+pub(crate) fn need_of_record(record: Option<&TenantRecord>) -> Option<Need> {
+    record?.anchor.and(needs_version(ANCHORS, "the anchor of a tenant"))
+}
+
+pub(crate) fn need_of_adjustment(what: Adjustment) -> Option<Need> {
+    needs_version(LASTING_CREDITS, "an adjustment of lasting credits").filter(|_| what.is_lasting())
 }
 
 pub(crate) fn need_of_holder(holder: &Holder) -> Option<Need> {

@@ -931,3 +931,18 @@ fn faults_in_prices_and_weights() {
     let without_currency = with_rest("prices: {models: {}}\n").replace("currency: CNY\n", "");
     assert!(problems(&without_currency).iter().any(|text| text.contains("the plan has no \"currency\"")));
 }
+
+#[test]
+fn an_anchor_needs_months_or_years_of_a_tenant_in_utc() {
+    for (scope, period, wanted) in [
+        ("tenant", "every: week", "needs every: month or every: year"),
+        ("tenant", "every: month, zone: Asia/Tokyo", "whose periods are in UTC"),
+        ("global", "every: year", "needs a scope with tenant"),
+    ] {
+        let found = problems(&format!(
+            "schema: admissionBudget.v1\nroutes: [{{ name: r }}]\n\
+             limits: {{ a: {{ unit: tokens, scope: {scope}, period: {{ limit: 1, {period}, starts_on: anchor }} }} }}\n"
+        ));
+        assert!(found.len() == 1 && found[0].contains(wanted), "{found:?}");
+    }
+}

@@ -39,7 +39,7 @@ struct ZonedCalendar {
 
 /// Whether log entries must carry the bounds of `calendar`. `Seconds` and `Lifetime` need none.
 pub fn needs_bounds(calendar: &Calendar) -> bool {
-    !matches!(calendar.period, Period::Seconds(_) | Period::Lifetime)
+    calendar.period.wants_bounds()
 }
 
 /// The bounds to put into an entry stamped `at_ms`. `known_until_ms` is the end of the last epoch that the book
@@ -85,7 +85,7 @@ pub fn extend_before_ms(known_until_ms: u64, calendar: &Calendar) -> u64 {
     const HOUR_MS: u64 = 3_600_000;
     // The longest epoch of each period: a day has 25 hours when the clocks go back.
     let epoch_ms_max = match calendar.period {
-        Period::Seconds(_) | Period::Lifetime => return u64::MAX,
+        Period::Seconds(_) | Period::Lifetime | Period::Anchored { .. } => return u64::MAX,
         Period::Hour => 2 * HOUR_MS,
         Period::Day => 25 * HOUR_MS,
         Period::Week(_) => 169 * HOUR_MS,
@@ -186,7 +186,9 @@ impl ZonedCalendar {
                 )
                 .ok()
             }
-            Period::Day | Period::Hour | Period::Seconds(_) | Period::Lifetime => Some(date),
+            Period::Day | Period::Hour | Period::Seconds(_) | Period::Lifetime | Period::Anchored { .. } => {
+                Some(date)
+            }
         }
     }
 
@@ -197,7 +199,9 @@ impl ZonedCalendar {
             Period::Month(_) => Span::new().try_months(1),
             Period::Year(_) => Span::new().try_years(1),
             Period::Days(days) => Span::new().try_days(days.max(1)),
-            Period::Day | Period::Hour | Period::Seconds(_) | Period::Lifetime => Span::new().try_days(1),
+            Period::Day | Period::Hour | Period::Seconds(_) | Period::Lifetime | Period::Anchored { .. } => {
+                Span::new().try_days(1)
+            }
         };
         first.checked_add(span.ok()?).ok()
     }

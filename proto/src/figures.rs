@@ -177,12 +177,28 @@ fn rank(limit: &Limit) -> (bool, bool, u64) {
         Period::Hour => 3_600,
         Period::Day => DAY_S,
         Period::Week(_) => 7 * DAY_S,
-        Period::Month(_) => 30 * DAY_S,
-        Period::Year(_) => 365 * DAY_S,
+        Period::Month(_) | Period::Anchored { months: 1, .. } => 30 * DAY_S,
+        Period::Year(_) | Period::Anchored { .. } => 365 * DAY_S,
         Period::Days(days) => u64::from(days) * DAY_S,
         Period::Lifetime => 0,
     });
     (is_unsplit, limit.matches.route.iter().all(|pattern| pattern == "*"), length_s)
+}
+
+/// A warning if a plain grant has given a budget less than its amount.
+pub fn warn_of_grant(adjustment: &v1::Adjustment) -> Option<&'static str> {
+    let v1::adjustment_kind::Kind::Grant(amount) =
+        adjustment.request.as_ref()?.what.as_ref()?.kind.as_ref()?
+    else {
+        return None;
+    };
+    let (before, after) =
+        adjustment.before.zip(adjustment.after).filter(|_| adjustment.epoch_start_ms.is_some())?;
+    let repaid = before.debt.saturating_sub(after.debt);
+    let expected = before.remaining?.saturating_add(amount.saturating_sub(repaid));
+    (after.remaining? < expected).then_some(
+        "the grant has added less than its amount to what remains, because more was used or held than the limit gives",
+    )
 }
 
 /// What a bucket lacks to be full. `None` for other limits. It is not always usage: a raised bucket also has to refill.

@@ -151,6 +151,7 @@ fn set_tenant() {
     ]
     .into();
     let record = TenantRecord {
+        anchor: None,
         tier: Some("beta".parse().unwrap()),
         users: [("u1".parse().unwrap(), overrides.clone())].into(),
         overrides,

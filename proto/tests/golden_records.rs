@@ -82,6 +82,7 @@ fn account() -> Account {
 
 fn lineage(rule: Rule) -> Record {
     let lineage = Lineage {
+        credits: None,
         key: Arc::new(key().into()),
         unit: Unit::Tokens,
         kind: LimitKind::Total,
@@ -397,7 +398,8 @@ fn credential() {
 }
 
 fn adjusted() -> Arc<AdjustmentReceipt> {
-    let before = Standing { used: 1, held: 2, limit_amount: Some(3), remaining: Some(0), debt: 4 };
+    let before =
+        Standing { used: 1, held: 2, limit_amount: Some(3), remaining: Some(0), debt: 4, lasting: 0 };
     let command = Adjust {
         id: AdjustmentId(ID.0),
         lineage: Arc::new(LineageKey { lane: Lane::Enforced, ..key() }),

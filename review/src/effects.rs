@@ -15,7 +15,7 @@ use holdfast_proto::ledger::ids::UserId;
 use holdfast_proto::ledger::ids::{CredentialId, RouteName};
 use holdfast_proto::ledger::labels::{KEY, Labels, LineageId};
 use holdfast_proto::ledger::plan::{
-    LabelSource, Match, Plan, PlanError, Rollout, TenantRecord, pattern_matches,
+    LabelSource, Limit, Match, Plan, PlanError, Rollout, TenantRecord, pattern_matches,
 };
 use holdfast_proto::ledger::record::FreezeScope;
 use holdfast_proto::ledger::rules::RULES_VERSION_MAX;
@@ -36,6 +36,12 @@ pub fn warn_of_amount(plan: &Plan, subject: &LineageId) -> Option<String> {
         "the amount has no effect at gateways, which count {:?} as {counted:?}; set it for that name",
         model.as_str()
     ))
+}
+
+/// A warning if a tenant has an anchor that no limit follows.
+pub fn warn_of_anchor(plan: &Plan, record: &TenantRecord) -> Option<String> {
+    (record.anchor.is_some() && !plan.limits.iter().any(Limit::is_anchored))
+        .then(|| "the anchor has no effect, because no period in the plan has `starts_on: anchor`".to_owned())
 }
 
 /// After a change of tier: a warning for each limit of the tiers on which the tenant keeps an amount of its own.

@@ -181,8 +181,8 @@ pub(super) fn shortest_ms(period: Period) -> Option<u64> {
         Period::Hour => HOUR_MS,
         Period::Day => DAY_MS,
         Period::Week(_) => 7 * DAY_MS,
-        Period::Month(_) => 28 * DAY_MS,
-        Period::Year(_) => 365 * DAY_MS,
+        Period::Month(_) | Period::Anchored { months: 1, .. } => 28 * DAY_MS,
+        Period::Year(_) | Period::Anchored { .. } => 365 * DAY_MS,
         Period::Days(days) => u64::from(days) * DAY_MS,
         Period::Lifetime => return None,
     })

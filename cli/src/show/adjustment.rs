@@ -37,6 +37,12 @@ pub fn adjustment_text(adjustment: &v1::Adjustment, money: &Money) -> String {
         ]);
     }
     text.push_str(&rows.text());
+    let [before, after] =
+        [adjustment.before, adjustment.after].map(|standing| standing.unwrap_or_default().lasting);
+    if before > 0 || after > 0 {
+        let [before, after] = [before, after].map(|amount| money.amount(adjustment.unit, amount));
+        text.push_str(&format!("\nLasting credits: {before} before, {after} after.\n"));
+    }
     let used = |standing: &Option<v1::Standing>| standing.map_or(0, |standing| standing.used);
     let is_boost = matches!(request.what.and_then(|what| what.kind), Some(Kind::Boost(_)));
     // For a rate, a boost raises the used amount at first. Explain that.

@@ -122,6 +122,9 @@ fn note(balance: &v1::QuotaLine, money: &Money) -> String {
     if let Some(missing) = refilling(balance).filter(|missing| *missing > 0) {
         notes.push(format!("{} to refill", money.amount(balance.unit, missing)));
     }
+    if balance.lasting > 0 {
+        notes.push(format!("{} lasting", money.amount(balance.unit, balance.lasting)));
+    }
     if balance.debt > 0 {
         notes.push(format!("debt {}", money.amount(balance.unit, balance.debt)));
     }

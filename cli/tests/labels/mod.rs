@@ -6,6 +6,7 @@ mod explain;
 mod keys;
 mod lines;
 mod subjects;
+mod subscriptions;
 mod surprises;
 mod tenants;
 mod twins;

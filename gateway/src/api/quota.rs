@@ -39,6 +39,7 @@ documents! {
         held: u64 = row.held,
         limit: Option<u64> = row.limit,
         remaining: Option<u64> = row.remaining,
+        lasting?: Option<u64> = Some(row.lasting).filter(|lasting| *lasting > 0),
         ratio: f64 = row.ratio_ppm as f64 / 1e6,
         resetAt: Option<Instant> = row.reset_at_ms.map(Instant),
     }

@@ -167,8 +167,8 @@ fn unit(shape: &Shape) -> Unit {
             Period::Hour => return Unit::Hour,
             Period::Day => return Unit::Day,
             Period::Week(_) => return Unit::Week,
-            Period::Month(_) => return Unit::Month,
-            Period::Year(_) => return Unit::Year,
+            Period::Month(_) | Period::Anchored { months: 1, .. } => return Unit::Month,
+            Period::Year(_) | Period::Anchored { .. } => return Unit::Year,
             Period::Lifetime => return Unit::Unknown,
         },
     };

@@ -5,6 +5,8 @@ use std::fmt::Write as _;
 
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::{Amounts, Unit};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 
 use super::labelled::Company;
 use super::lanes::Rollout;
@@ -52,6 +54,8 @@ pub enum Every {
     Window(u64),
     /// Days in UTC. The leader must send their bounds.
     Day,
+    /// Months from a tenant's anchor, which is this many ms after the start of a month, and before its 29th day.
+    Month(u64),
     /// A single epoch without end.
     Lifetime,
 }
@@ -59,22 +63,39 @@ pub enum Every {
 /// A day, ms.
 pub const DAY_MS: u64 = 86_400_000;
 
+/// The calendar repeats after 400 years, which are this long, ms.
+const CYCLE_MS: u64 = 146_097 * DAY_MS;
+
 impl Every {
     /// The end of the epoch that contains an instant.
     pub fn end_after(self, at_ms: u64) -> Option<u64> {
+        if let Every::Month(_) = self {
+            return Some(self.start_of(self.start_of(at_ms) + 31 * DAY_MS));
+        }
         Some(self.start_of(at_ms) + self.length_ms()?)
     }
 
     /// The start of that epoch.
     pub fn start_of(self, at_ms: u64) -> u64 {
+        if let Every::Month(offset_ms) = self {
+            let day = Timestamp::from_millisecond(((at_ms - offset_ms) % CYCLE_MS).cast_signed())
+                .unwrap_or_default();
+            let days_passed = u64::from(day.to_zoned_datetime(TimeZone::UTC).day().unsigned_abs()) - 1;
+            return Every::Day.start_of(at_ms - offset_ms) - days_passed * DAY_MS + offset_ms;
+        }
         self.length_ms().map_or(0, |length_ms| at_ms - at_ms % length_ms)
+    }
+
+    /// A number of epochs that always has the same length, and that length in ms.
+    pub fn find_stride(self) -> Option<(u64, u64)> {
+        if let Every::Month(_) = self { Some((4_800, CYCLE_MS)) } else { Some((1, self.length_ms()?)) }
     }
 
     fn length_ms(self) -> Option<u64> {
         match self {
             Every::Window(length_ms) => Some(length_ms),
             Every::Day => Some(DAY_MS),
-            Every::Lifetime => None,
+            Every::Month(_) | Every::Lifetime => None,
         }
     }
 }
@@ -338,17 +359,26 @@ fn period_text(limit: &str, every: Every, carry_over: u64, carry_debt: bool) -> 
         Every::Lifetime => return format!("period: {{ limit: {limit}, every: lifetime }}"),
         Every::Window(length_ms) => format!("{}s", length_ms / 1000),
         Every::Day => "day".to_owned(),
+        Every::Month(_) => "month, starts_on: anchor".to_owned(),
     };
     format!(
         "period: {{ limit: {limit}, every: {length}, carry_over: {carry_over}, carry_debt: {carry_debt} }}"
     )
 }
 
+/// Stands for a limit in a record. Its amount is the tenant's anchor, as in [`Every::Month`].
+pub const ANCHOR: &str = "anchor";
+
 /// The document of a tenant's record.
 pub fn record_document(record: &Record) -> String {
     let mut text = String::from("limits:\n");
     for (limit, amount_override) in record {
         let _ = match amount_override {
+            Override::Amount(offset_ms, _) if *limit == ANCHOR => {
+                let anchor = Timestamp::from_millisecond(offset_ms.cast_signed()).unwrap_or_default();
+                text.insert_str(0, &format!("anchor: {anchor}\n"));
+                Ok(())
+            }
             Override::Unlimited => writeln!(text, "  {limit}: unlimited"),
             Override::Amount(amount, None) => writeln!(text, "  {limit}: {amount}"),
             Override::Amount(amount, Some(burst)) => {

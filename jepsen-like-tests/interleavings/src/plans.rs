@@ -10,7 +10,8 @@ use holdfast_ledger::plan::{Level, TenantRecord};
 use holdfast_ledger::{Amounts, Plan, Unit};
 
 use super::facts::{
-    Ceilings, Emergency, Every, Limit, Override, Plan as Facts, Record, Route, Rule, record_document, tokens,
+    ANCHOR, Ceilings, DAY_MS, Emergency, Every, Limit, Override, Plan as Facts, Record, Route, Rule,
+    record_document, tokens,
 };
 use super::labelled::{self, Company};
 use super::lanes::Rollout;
@@ -53,6 +54,8 @@ pub struct Family {
     pub has_shadow: bool,
     /// Whether the limits are so small that most requests need an operator's grant.
     pub lives_on_grants: bool,
+    /// Whether operators grant and take lasting credits.
+    pub sells_credits: bool,
     /// Whether a plan has emergency shards.
     pub gives_shards: bool,
 }
@@ -100,7 +103,12 @@ pub static FAMILIES: LazyLock<[Vec<Family>; 5]> = LazyLock::new(|| {
         };
         let plain = [three_levels(), buckets(), debts(), windows(), days(), rollouts(), emergencies()];
         let on_grants = Family { lives_on_grants: true, ..make_family((plain.len(), grants())) };
-        plain.into_iter().enumerate().map(make_family).chain([on_grants]).collect()
+        let selling = Family {
+            lives_on_grants: true,
+            sells_credits: true,
+            ..make_family((plain.len() + 1, subscriptions()))
+        };
+        plain.into_iter().enumerate().map(make_family).chain([on_grants, selling]).collect()
     })
 });
 
@@ -162,6 +170,7 @@ impl Family {
             has_prices,
             has_shadow,
             lives_on_grants: false,
+            sells_credits: false,
             gives_shards,
         }
     }
@@ -439,6 +448,33 @@ fn grants() -> (Vec<Facts>, Vec<Record>) {
     let records = vec![
         vec![("tenant-tokens", Override::Amount(50, None))],
         vec![("user-rate", Override::Amount(1, Some(2)))],
+    ];
+    (plans, records)
+}
+
+/// Small allowances, lasting credits and anchors, on the routes with emergency shards.
+fn subscriptions() -> (Vec<Facts>, Vec<Record>) {
+    let routes = emergencies().0[0].routes.clone();
+    let make_plan = |tenant, every, carry_over| {
+        let tenant = Rule::Period { limit: tenant, every, carry_over, carry_debt: true };
+        let limits = vec![
+            limit("all-tokens", Level::Global, Unit::Tokens, period(50_000, Every::Lifetime)),
+            limit("tenant-tokens", Level::Tenant, Unit::Tokens, tenant),
+        ];
+        Facts { routes: routes.clone(), ..plan(limits) }
+    };
+    let plans = vec![
+        make_plan(100, Every::Month(0), 0),
+        make_plan(150, Every::Window(10_000), 200),
+        make_plan(2_000, Every::Month(0), 50),
+        make_plan(100, Every::Window(5_000), 0),
+    ];
+    // Worlds begin 45 s before the end of the 15th.
+    let anchor = |before_ms| (ANCHOR, Override::Amount(15 * DAY_MS - before_ms, None));
+    let records = vec![
+        vec![("tenant-tokens", Override::Amount(50, None)), anchor(38_000)],
+        vec![("tenant-tokens", Override::Amount(3_000, None)), anchor(10_000)],
+        vec![("tenant-tokens", Override::Unlimited)],
     ];
     (plans, records)
 }

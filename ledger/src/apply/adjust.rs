@@ -29,7 +29,7 @@ impl Book {
         }
         self.check_new_adjustment_id(adjust.id)?;
         let key = Arc::new(LineageId::new(&adjust.lineage, labels));
-        self.check_limit_and_scope(&key)?;
+        adjust.what.check_limit(self.check_limit_and_scope(&key)?)?;
         let (row_index, mut lineage) = self.lineage_to_adjust(&key)?;
         self.check_epoch(adjust, &lineage)?;
         // Open reservations may still hold amounts on accounts that a change of the limit has closed.
@@ -126,6 +126,7 @@ impl Book {
         let row_index = match row_index {
             Some(row_index) => {
                 *self.lineages.get_mut(row_index) = lineage;
+                self.index_credits(row_index);
                 row_index
             }
             None => {

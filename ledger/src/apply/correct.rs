@@ -117,7 +117,6 @@ impl Book {
         actual: &Amounts,
     ) -> (Amounts, Withheld) {
         let less = |unit: Unit| before.get(unit).unwrap_or(0).saturating_sub(actual.get(unit).unwrap_or(0));
-        let id = row.id;
         let old = row.excess();
         let more = self.find_excess(row, actual, before);
         // `old` is the excess so far, and `more` is the excess of any additional usage. Each leg is corrected only by
@@ -136,7 +135,7 @@ impl Book {
             let estimated = booked(old.subtract_from(before, level));
             let used = booked(new.subtract_from(actual, level));
             let kept = self.withhold(leg, estimated.saturating_sub(used), &mut withheld);
-            let debt = self.correct_leg(leg, estimated, used.plus(kept), id);
+            let debt = self.correct_leg(leg, estimated, used.plus(kept), row);
             if debt > 0 {
                 keep_largest_debt(&mut debts, unit, debt);
             }

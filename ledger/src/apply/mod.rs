@@ -23,8 +23,9 @@ use crate::member::RetireMember;
 use crate::registry::WriteEntry;
 use crate::rules::{
     ACT_EVENTS, CEILING_REFUSALS, DISPUTES, KEY_OPTIONS, LABELS_NEED, MEMBER_CHANGES, Need, RECORD_NEED,
-    REFUNDS, REGISTRY, SENDERS, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_freeze,
-    need_of_holder, need_of_rate_tokens, need_of_shards, need_of_webhook, needs_version,
+    REFUNDS, REGISTRY, SENDERS, SUBJECT_AMOUNTS, TRAFFIC_REPORTS, USAGE_REPORTS, need_of_adjustment,
+    need_of_freeze, need_of_holder, need_of_rate_tokens, need_of_record, need_of_shards, need_of_webhook,
+    needs_version,
 };
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
 use crate::traffic::ReportTraffic;
@@ -139,7 +140,9 @@ table::commands! {
     /// Publish the plan of an earlier generation again.
     RollBack(RollBack) { apply: book.apply_roll_back(it), needs: None, actor: Some(&mut it.actor) }
     /// Set or remove a tenant's record.
-    SetTenant(SetTenant) { apply: book.apply_set_tenant(it), needs: None, actor: Some(&mut it.actor) }
+    SetTenant(SetTenant) {
+        apply: book.apply_set_tenant(it), needs: need_of_record(it.record.as_deref()), actor: Some(&mut it.actor),
+    }
     /// Set or remove labels of a tenant.
     SetTenantLabels(Box<SetTenantLabels>) {
         apply: book.apply_set_tenant_labels(it), needs: Some(LABELS_NEED.clone()), actor: Some(&mut it.actor),
@@ -164,7 +167,7 @@ table::commands! {
     }
     /// Book an operator's adjustment.
     Adjust(Box<Adjust>) {
-        apply: book.apply_adjust(it), needs: None, actor: Some(&mut it.actor),
+        apply: book.apply_adjust(it), needs: need_of_adjustment(it.what), actor: Some(&mut it.actor),
     }
     /// Take back a booking, whole or in part.
     Reverse(Box<Reverse>) {

@@ -49,7 +49,8 @@ impl Book {
         for leg in &booking.legs {
             // No account keeps more than is left of the cost. So the first reversal also takes back what was disputed.
             let kept = |part: &Part| leg.amount.min(part.left.get(leg.unit).unwrap_or(0));
-            changed.extend(self.reverse_leg(leg, parts.last().map_or(leg.amount, kept).minus(kept(&part))));
+            let amount = parts.last().map_or(leg.amount, kept).minus(kept(&part));
+            changed.extend(self.reverse_leg(leg, amount, booking.ended_at_ms));
         }
         self.record_reversal(reverse, &part, &changed);
         parts.push(part);
@@ -118,7 +119,7 @@ impl Book {
     }
 
     /// Credits an amount of a leg whose lineage was touched. Returns the account whose usage it has lowered, and by how much.
-    fn reverse_leg(&mut self, leg: &RecordedLeg, amount: u64) -> Option<Leg> {
+    fn reverse_leg(&mut self, leg: &RecordedLeg, amount: u64, booked_at_ms: u64) -> Option<Leg> {
         let row_index = self.find_lineage_for_recorded_leg(leg)?;
         self.note_lineage(row_index);
         let is_in_epoch = self.is_in_epoch(row_index, leg);
@@ -126,12 +127,13 @@ impl Book {
         let amount = if is_in_epoch { self.clamp_to_settled(row_index, amount) } else { amount };
         let lineage = self.lineages.get_mut(row_index);
         let sink = &mut self.entry.sink;
-        // In the running epoch, the refund lowers the usage. After the epoch has ended, it only repays debt.
+        // In the running epoch, the refund lowers the usage. After the epoch has ended, it only repays debt and returns
+        // lasting credits.
         let changed = if is_in_epoch {
-            lineage.refund(amount.into(), sink);
+            lineage.refund(amount.into(), booked_at_ms, sink);
             Some(Leg { lineage: row_index, account: lineage.current.number, amount })
         } else {
-            lineage.refund_after_epoch(amount.into(), sink);
+            lineage.refund_after_epoch(leg.epoch_start_ms, amount.into(), booked_at_ms, sink);
             None
         };
         if changed.is_some_and(|leg| leg.amount > 0) && self.header.rules_version >= REFUND_EFFECTS {

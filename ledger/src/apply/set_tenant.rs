@@ -19,7 +19,15 @@ impl Book {
         let generation = self.header.generation;
         let plan = self.plan().ok_or_else(no_plan_refusal)?;
         let active_record = self.tenant(&set.tenant).and_then(|version| version.record.as_ref());
-        if active_record == set.record.as_ref() {
+        // A record without an anchor keeps the tenant's, so that no other change moves the billing day.
+        let mut record = set.record.clone();
+        if let Some(record) = record.as_mut().filter(|record| record.anchor.is_none())
+            && let Some(before) = plan.plan.record_for(&set.tenant, active_record.map(Arc::as_ref))
+            && before.anchor.is_some()
+        {
+            Arc::make_mut(record).anchor = before.anchor;
+        }
+        if active_record == record.as_ref() {
             return Ok(Answer::Published { generation, changed: false });
         }
 
@@ -34,7 +42,7 @@ impl Book {
         let version = TenantVersion {
             tenant: set.tenant.clone(),
             generation,
-            record: set.record.as_ref().map(Arc::clone),
+            record,
             set_at_ms: self.header.clock_ms,
             actor: set.actor.clone(),
         };

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::book::accounts::lineage::lasting::LATEST_MS;
 use crate::book::accounts::lineage::shards::ShardLegEnd;
 use crate::book::store::bytes::{RowBytes, pack_pair};
 use crate::book::store::table::Row;
@@ -184,7 +185,8 @@ impl Book {
         for leg in &row.legs.clone() {
             if self.lineages.get(leg.lineage).unit == Unit::Slots {
                 let slots = u128::from(leg.amount);
-                self.end_shard_leg(leg, ShardLegEnd { allocated: slots, back: slots, over: 0 }, generation);
+                let end = ShardLegEnd { allocated: slots, back: slots, ..ShardLegEnd::default() };
+                self.end_shard_leg(leg, end, generation);
             }
         }
         self.change_shard(row_index, |row| row.slot_return = SlotReturn::Done);
@@ -231,6 +233,7 @@ impl Book {
         let row = self.shards.get(row_index);
         let legs = row.legs.clone();
         let generation = row.generation;
+        let booked_at_ms = row.end.as_ref().map_or(LATEST_MS, |end| end.at_ms);
         let was_lent = Unit::ALL.map(|unit| ends && row.returns_unused(unit));
         let has_returned_slots = row.slot_return == SlotReturn::Done;
         let mut withheld = Withheld::NONE;
@@ -246,6 +249,7 @@ impl Book {
                 allocated: if was_lent[unit as usize] { u128::from(leg.amount) } else { 0 },
                 back: returned.minus(kept).into(),
                 over: over.get(unit).unwrap_or(0).into(),
+                booked_at_ms,
             };
             self.end_shard_leg(leg, end, generation);
         }

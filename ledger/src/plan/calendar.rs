@@ -7,7 +7,7 @@ use std::fmt;
 pub struct Calendar {
     /// The period.
     pub period: Period,
-    /// IANA time zone; `UTC` by default, and always `UTC` for `Seconds` and `Lifetime`, which ignore it.
+    /// IANA time zone; `UTC` by default, and always `UTC` for the periods that ignore it.
     pub zone: String,
 }
 
@@ -30,12 +30,24 @@ pub enum Period {
     Days(u16),
     /// One epoch without end.
     Lifetime,
+    /// Whole months before and after an anchor, in UTC; bounds are computed in `apply`.
+    Anchored {
+        /// 1 or 12.
+        months: u8,
+        /// The tenant's anchor, ms. It is 0 in the plan and for a tenant without one, which gives calendar months and years.
+        anchor_ms: u64,
+    },
 }
 
 impl Period {
     /// Whether the epochs' bounds depend on a time zone, so that the leader has to compute them.
     pub fn wants_bounds(self) -> bool {
-        !matches!(self, Period::Seconds(_) | Period::Lifetime)
+        !matches!(self, Period::Seconds(_) | Period::Lifetime | Period::Anchored { .. })
+    }
+
+    /// Whether each tenant's anchor decides its bounds.
+    pub fn is_anchored(self) -> bool {
+        matches!(self, Period::Anchored { .. })
     }
 }
 
@@ -52,6 +64,8 @@ impl fmt::Display for Period {
             Period::Year(first) => write!(f, "year from month {first}"),
             Period::Days(n) => write!(f, "{n}d"),
             Period::Lifetime => f.write_str("lifetime"),
+            Period::Anchored { months: 1, .. } => f.write_str("month from the anchor"),
+            Period::Anchored { .. } => f.write_str("year from the anchor"),
         }
     }
 }

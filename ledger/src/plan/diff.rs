@@ -151,9 +151,10 @@ fn put_overrides(facts: &mut Facts, path: &str, overrides: &Overrides) {
 }
 
 fn record_facts(record: &TenantRecord) -> Facts {
-    let TenantRecord { tier, overrides, users } = record;
+    let TenantRecord { tier, overrides, users, anchor } = record;
     let mut facts = Facts::new();
     put(&mut facts, "tier", tier.as_ref());
+    put(&mut facts, "anchor", anchor.as_ref());
     put_overrides(&mut facts, "limits", overrides);
     for (user, overrides) in users {
         if overrides.is_empty() {

@@ -8,8 +8,8 @@ use crate::command::Request;
 use crate::ids::{LimitId, RouteName, TenantId, TierId, UserId};
 use crate::labels::{Labels, Narrowness};
 use crate::plan::{
-    Calendar, Emergency, Level, Limit, OnUnavailable, Override, Overrides, Plan, Route, Rule, Shape,
-    TenantRecord,
+    Calendar, Emergency, Level, Limit, OnUnavailable, Override, Overrides, Period, Plan, Route, Rule, Scope,
+    Shape, TenantRecord,
 };
 use crate::shard::ShardSubject;
 
@@ -194,6 +194,18 @@ impl Limit {
             && self.audience.find_mismatch(&request.tenant, tier, labels, |_| true).is_none()
     }
 
+    /// Whether its periods follow each tenant's anchor.
+    pub fn is_anchored(&self) -> bool {
+        self.shape.calendar().is_some_and(|calendar| calendar.period.is_anchored())
+    }
+
+    /// Whether it accepts lasting credits: it is a total with one balance for each tenant.
+    pub fn takes_credits(&self) -> bool {
+        self.shape.calendar().is_some()
+            && self.scope == Scope { level: Level::Tenant, ..Scope::default() }
+            && self.labels.is_empty()
+    }
+
     /// The limit's rule with the amounts of an override.
     pub fn with_override(&self, found: Override) -> Rule {
         match found {
@@ -204,6 +216,26 @@ impl Limit {
 }
 
 impl Rule {
+    /// The epochs of a total.
+    pub(crate) fn calendar(&self) -> Option<&Arc<Calendar>> {
+        match self {
+            Rule::Period { calendar, .. } => Some(calendar),
+            Rule::Unlimited { calendar } => calendar.as_ref(),
+            Rule::Bucket { .. } | Rule::Concurrency { .. } => None,
+        }
+    }
+
+    /// The rule for the tenant with this record, whose anchor may decide the periods.
+    pub(crate) fn for_tenant(mut self, record: Option<&TenantRecord>) -> Rule {
+        if let Some(anchor) = record.and_then(|record| record.anchor)
+            && let Rule::Period { calendar, .. } | Rule::Unlimited { calendar: Some(calendar) } = &mut self
+            && let Period::Anchored { months, .. } = calendar.period
+        {
+            Arc::make_mut(calendar).period = Period::Anchored { months, anchor_ms: anchor.unix_ms() };
+        }
+        self
+    }
+
     /// Its amounts.
     pub fn amount(&self) -> Override {
         match *self {

@@ -52,6 +52,7 @@ pub use rollout::{Rollout, RolloutBy};
 pub use route::{Emergency, Route};
 pub use tenant::{Override, Overrides, TenantRecord};
 pub use token_weights::TokenWeights;
+pub(crate) use utc_time::AnchoredDates;
 pub use utc_time::UtcTime;
 pub use wording::Wording;
 

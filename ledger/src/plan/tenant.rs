@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::ids::{LimitId, TierId, UserId};
+use crate::plan::UtcTime;
 
 /// Amounts that replace those of a limit's own rule, by limit id.
 pub type Overrides = BTreeMap<LimitId, Override>;
@@ -30,4 +31,6 @@ pub struct TenantRecord {
     pub overrides: Overrides,
     /// Rules for single users of this tenant. They replace all others.
     pub users: BTreeMap<UserId, Overrides>,
+    /// Where its billing periods begin.
+    pub anchor: Option<UtcTime>,
 }

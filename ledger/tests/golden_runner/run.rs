@@ -391,6 +391,8 @@ impl Run {
         let what = None
             .or(amount("grant").map(Adjustment::Grant))
             .or(amount("take").map(Adjustment::Take))
+            .or(amount("grant_lasting").map(Adjustment::GrantLasting))
+            .or(amount("take_lasting").map(Adjustment::TakeLasting))
             .or(amount("charge").map(Adjustment::Charge))
             .or(amount("correct").map(Adjustment::Correct))
             .or(amount("set_used").map(Adjustment::SetUsed))

@@ -74,13 +74,19 @@ fn standing(standing: &Standing) -> String {
         number(standing.limit_amount),
         number(standing.remaining),
         standing.debt
-    )
+    ) + &lasting(standing.lasting)
+}
+
+fn lasting(amount: u64) -> String {
+    if amount > 0 { format!(", lasting {amount}") } else { String::new() }
 }
 
 fn adjusted(receipt: &AdjustmentReceipt) -> String {
     let what = match receipt.command.what {
         Adjustment::Grant(amount) => format!("granted {amount}"),
         Adjustment::Take(amount) => format!("took {amount}"),
+        Adjustment::GrantLasting(amount) => format!("granted {amount} lasting"),
+        Adjustment::TakeLasting(amount) => format!("took {amount} lasting"),
         Adjustment::Charge(amount) => format!("charged {amount}"),
         Adjustment::Correct(amount) => format!("corrected {amount}"),
         Adjustment::SetUsed(used) => format!("set used to {used}"),
@@ -439,6 +445,7 @@ pub fn quota(line: &QuotaLine) -> String {
         line.ratio_ppm % 10_000,
         line.tier.as_str()
     );
+    text += &lasting(line.lasting);
     if line.in_shards > 0 {
         text += &format!(", in shards {}", line.in_shards);
     }

@@ -9,7 +9,7 @@ use holdfast_ledger::{Adjust, Adjustment, Unit};
 use crate::lineage::{Balance, Fact};
 use crate::naive::Model;
 use crate::rows::Happening;
-use crate::subject::{Dimension, Key};
+use crate::subject::{Dimension, Key, scope_of};
 use crate::verdict::{Booked, Verdict, figures_of};
 
 impl Model {
@@ -69,6 +69,8 @@ impl Model {
         let limit = self.plan()?.limit(&adjust.lineage.limit)?;
         let is_bucket = matches!(limit.shape, Shape::Bucket { .. });
         let capped = !matches!(before.rule, Some(Rule::Unlimited { .. }));
+        let takes_credits =
+            matches!(limit.shape, Shape::Period { .. }) && scope_of(limit) == [Dimension::Tenant];
         let now = self.clock_ms;
         let generation = self.generation();
         let used = |amount: i128| (unit != Unit::Slots).then(|| vec![Fact::Usage(amount, generation)]);
@@ -76,9 +78,15 @@ impl Model {
             Adjustment::Grant(0) | Adjustment::Take(0) | Adjustment::Charge(0) | Adjustment::Correct(0) => {
                 None
             }
+            Adjustment::GrantLasting(amount @ 1..) => {
+                takes_credits.then(|| vec![Fact::Lasting(amount.into())])
+            }
+            Adjustment::TakeLasting(amount @ 1..) => {
+                takes_credits.then(|| vec![Fact::Lasting(-i128::from(amount))])
+            }
             Adjustment::Grant(amount) => capped.then(|| vec![Fact::Capacity(i128::from(amount))]),
             Adjustment::Take(amount) => {
-                let fits = is_bucket || i128::from(amount) <= before.gives;
+                let fits = is_bucket || i128::from(amount) <= before.gives_plainly;
                 (capped && fits).then(|| vec![Fact::Capacity(-i128::from(amount))])
             }
             Adjustment::Charge(amount) => used(i128::from(amount)),

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use holdfast_ledger::command::EpochBounds;
 use holdfast_ledger::plan::{Calendar, Period};
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan};
 
 /// The start of all scripts. It is not the bound of any epoch.
 pub const BEGIN_MS: u64 = 1_800_000_003_217;
@@ -29,6 +31,17 @@ pub fn epoch_at(calendar: &Calendar, ms: u64) -> (u64, u64) {
             (ms - ms % length, ms - ms % length + length)
         }
         Period::Lifetime => (0, u64::MAX),
+        Period::Anchored { months, anchor_ms } => {
+            let anchor =
+                Timestamp::from_millisecond(anchor_ms as i64).unwrap().to_zoned_datetime(TimeZone::UTC);
+            let date = |count: i64| {
+                anchor.checked_add((count * i64::from(months)).months()).unwrap().timestamp().as_millisecond()
+                    as u64
+            };
+            let guess = (ms as i64 - anchor_ms as i64) / (2_629_746_000 * i64::from(months));
+            let count = (guess - 2..).find(|count| date(count + 1) > ms).unwrap();
+            (date(count), date(count + 1))
+        }
         _ => {
             let mut at = ms.saturating_sub(FIRST_BOUND_MS + 50_021) / 120_000;
             while bound(at + 1) <= ms {

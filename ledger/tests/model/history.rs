@@ -1,8 +1,10 @@
 //! What the model computes from its whole history: rules, balances and reservations at an instant.
 
+use std::sync::Arc;
+
 use holdfast_ledger::ReservationId;
 use holdfast_ledger::ids::UserId;
-use holdfast_ledger::plan::{Rule, Shape};
+use holdfast_ledger::plan::{Period, Rule, Shape};
 
 use crate::decide::hit;
 use crate::lineage::{Balance, Fact};
@@ -21,10 +23,19 @@ impl Model {
     fn rule_in(&self, era: &Era, key: &Key) -> Option<Rule> {
         let limit = era.plan.limit(&key.limit).filter(|limit| key.subject.suits(limit))?;
         let user: Option<UserId> = key.subject.get(Dimension::User).map(|name| name.parse().unwrap());
-        Some(match era.amount_of(key) {
+        let mut rule = match era.amount_of(key) {
             Some(amount) => limit.with_override(amount),
             None => era.plan.effective_rule(limit, era.record_of(&key.subject), user.as_ref()),
-        })
+        };
+        if let Rule::Period { calendar, .. } | Rule::Unlimited { calendar: Some(calendar) } = &mut rule
+            && let Period::Anchored { anchor_ms, .. } = &mut Arc::make_mut(calendar).period
+        {
+            *anchor_ms = era
+                .record_of(&key.subject)
+                .and_then(|record| record.anchor)
+                .map_or(0, |anchor| anchor.unix_ms());
+        }
+        Some(rule)
     }
 
     /// The generation in which a lineage's rule last changed.

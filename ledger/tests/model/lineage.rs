@@ -10,6 +10,7 @@ use std::sync::Arc;
 use holdfast_ledger::plan::{Calendar, Period, Rule};
 use holdfast_ledger::{AdjustmentId, ReservationId};
 
+use crate::credits::{Credits, Part, pay, take_out};
 use crate::epochs::epoch_at;
 
 /// Something that happened to a lineage.
@@ -26,8 +27,10 @@ pub enum Fact {
     /// The usage of an ended reservation is corrected. With the estimated usage, the real usage, and the generation that
     /// admitted it.
     Correct(ReservationId, u64, u64, u64),
-    /// An operator takes back usage of the epoch with this start.
-    Reverse(u64, u64),
+    /// An operator takes back usage of the epoch with this start. With the booking.
+    Reverse(u64, u64, ReservationId),
+    /// An operator grants lasting credits, or takes them (negative).
+    Lasting(i128),
     /// An operator grants capacity, or takes it (negative).
     Capacity(i128),
     /// An operator charges usage, or corrects it (negative). With the active generation.
@@ -90,10 +93,26 @@ pub struct Balance {
     boosts: Vec<(AdjustmentId, i128, u64)>,
     /// The most that may be asked at once.
     pub most_ever: i128,
+    /// What the running epoch gives without credits.
+    pub gives_plainly: i128,
+    /// The credits that are left, and those of them that a balance shows.
+    pub unused_credits: i128,
+    pub lasting: i128,
+    credits: Option<Credits>,
+    /// When each reservation has ended.
+    ended_at: BTreeMap<ReservationId, u64>,
 }
 
 /// The book's numbers saturate here.
 const LARGEST: i128 = u64::MAX as i128;
+
+fn calendar_of(rule: Option<&Rule>) -> Option<&Arc<Calendar>> {
+    match rule? {
+        Rule::Period { calendar, .. } => Some(calendar),
+        Rule::Unlimited { calendar } => calendar.as_ref(),
+        _ => None,
+    }
+}
 
 fn scale_up(value: i128, times: i128, by: i128) -> i128 {
     if by == 0 {
@@ -111,7 +130,18 @@ impl Balance {
         for (when, fact) in facts.iter().filter(|(when, _)| *when <= at_ms) {
             balance.pass(now, *when);
             now = *when;
+            if matches!(fact, Fact::Lasting(1..)) {
+                balance.credits.get_or_insert_default();
+            }
+            if matches!(
+                fact,
+                Fact::Rule(..) | Fact::Capacity(_) | Fact::Lasting(_) | Fact::Boost(..) | Fact::EndBoost(_)
+            ) {
+                balance.end_part(now);
+            }
+            let paid_before = balance.paid();
             match fact {
+                Fact::Lasting(amount) => balance.change_credits(*amount),
                 Fact::Rule(rule, is_bucket) => {
                     if *is_bucket && balance.rule.is_none() {
                         balance.incarnation += 1;
@@ -125,13 +155,14 @@ impl Balance {
                     let before = balance.owed();
                     balance.end(*id, i128::from(*used));
                     balance.date_debt(before, *generation);
+                    balance.ended_at.insert(*id, now);
                 }
                 Fact::Correct(id, said, used, generation) => {
                     let before = balance.owed();
                     balance.correct(*id, i128::from(*said), i128::from(*used));
                     balance.date_debt(before, *generation);
                 }
-                Fact::Reverse(epoch, amount) => balance.reverse(*epoch, i128::from(*amount), now),
+                Fact::Reverse(epoch, amount, id) => balance.reverse(*epoch, i128::from(*amount), *id, now),
                 Fact::Capacity(amount) => balance.give(*amount),
                 Fact::Usage(amount, generation) => {
                     let before = balance.owed();
@@ -142,6 +173,13 @@ impl Balance {
                 Fact::EndBoost(id) => {
                     balance.end_boosts(|(known, ..)| known == id);
                 }
+            }
+            match fact {
+                Fact::Correct(id, ..) | Fact::Reverse(.., id) => {
+                    balance.unpay(paid_before, balance.booked_at(*id))
+                }
+                Fact::Usage(..) => balance.unpay(paid_before, u64::MAX),
+                _ => {}
             }
         }
         balance.pass(now, at_ms.max(now));
@@ -211,10 +249,76 @@ impl Balance {
         self.pace().map(|(amount, ..)| amount).or(self.total())
     }
 
-    /// The total that the running epoch gives.
-    fn given_in_all(&self) -> i128 {
+    /// The total that the running epoch gives, without credits.
+    fn given_plainly(&self) -> i128 {
         let given = self.given.get(&self.key()).copied().unwrap_or_default();
         self.total().unwrap_or(0) + self.carried_in + given
+    }
+
+    fn given_in_all(&self) -> i128 {
+        let plainly = self.given_plainly();
+        self.credits.as_ref().map_or(plainly, |credits| plainly.max(pay(&credits.parts).0) + credits.bought)
+    }
+
+    /// The settled usage that is no debt.
+    fn paid(&self) -> i128 {
+        let (_, spent) = self.usage.get(&self.key()).copied().unwrap_or_default();
+        (spent - self.overdraft.get(&self.key()).copied().unwrap_or_default()).max(0)
+    }
+
+    fn list_parts(&self, usage: i128, until: u64) -> Vec<Part> {
+        let allowance = self.total().map(|_| self.given_plainly().max(0));
+        self.credits.as_ref().map_or_else(Vec::new, |credits| credits.with_rest(usage, allowance, until))
+    }
+
+    fn end_part(&mut self, at: u64) {
+        let parts = self.list_parts(self.paid(), at);
+        self.credits = self.credits.take().map(|credits| Credits { parts, ..credits });
+    }
+
+    fn used_credits(&self) -> i128 {
+        pay(&self.list_parts(self.paid(), u64::MAX)).1
+    }
+
+    fn credits_left(&self) -> i128 {
+        self.credits.as_ref().map_or(0, |credits| credits.bought - self.used_credits())
+    }
+
+    fn change_credits(&mut self, amount: i128) {
+        let amount = amount.max(-self.credits_left());
+        if let Some(credits) = &mut self.credits {
+            credits.bought += amount;
+        }
+        self.repay(self.owed().min(amount.max(0)));
+    }
+
+    fn booked_at(&self, id: ReservationId) -> u64 {
+        self.ended_at.get(&id).copied().unwrap_or(u64::MAX)
+    }
+
+    /// Call it after usage of the running epoch may have come back.
+    fn unpay(&mut self, paid_before: i128, booked: u64) {
+        let back = (paid_before - self.paid()).max(0);
+        let Some(credits) = &mut self.credits else { return };
+        let used = paid_before - credits.parts.iter().map(|part| part.used).sum::<i128>();
+        let mut parts = [&credits.parts[..], &[Part { until: u64::MAX, allowance: 0, used }]].concat();
+        take_out(&mut parts, booked, back);
+        parts.pop();
+        credits.parts = parts;
+    }
+
+    /// The credits of an ending epoch. Its holds count as used.
+    fn pass_credits_on(&mut self, at: u64) {
+        let (held, spent) = self.usage.get(&self.key()).copied().unwrap_or_default();
+        let parts =
+            self.list_parts(held + spent - self.overdraft.get(&self.key()).copied().unwrap_or_default(), at);
+        let (start, used) = (self.key().1, pay(&parts).1);
+        let credits = self.credits.take().filter(|credits| credits.bought > 0);
+        self.credits = credits.map(|credits| Credits {
+            bought: credits.bought - used,
+            parts: Vec::new(),
+            previous: (start, parts),
+        });
     }
 
     /// Allowance − (used − debt) of C7, before it is cut off at 0.
@@ -249,8 +353,16 @@ impl Balance {
         self.overdraft.insert(self.key(), here - amount);
     }
 
-    /// Repays debt with what has come back to an ended epoch.
-    fn repay_late(&mut self, epoch: EpochKey, amount: i128) {
+    /// Repays debt with what has come back to an ended epoch. The rest may return credits.
+    fn repay_late(&mut self, epoch: EpochKey, back: i128, booked: u64) {
+        let amount = self.owed().min(back);
+        if let Some(Credits { bought, previous: (start, parts), .. }) = &mut self.credits
+            && *start == epoch.1
+        {
+            *bought += pay(parts).1;
+            take_out(parts, booked, back - amount);
+            *bought -= pay(parts).1;
+        }
         *self.overdraft.entry(epoch).or_default() -= amount;
         *self.late_repaid.entry(self.key()).or_default() += amount;
     }
@@ -267,6 +379,7 @@ impl Balance {
         while let Some(end) = self.boosts.iter().map(|(.., until)| *until).filter(|until| *until <= to).min()
         {
             self.pass_evenly(from, end);
+            self.end_part(end);
             self.end_boosts(|(.., until)| *until <= end);
             from = end;
         }
@@ -276,10 +389,11 @@ impl Balance {
     /// A period keeps the part of the boosts that is no longer free, as a grant. A bucket is cut to its burst.
     fn end_boosts(&mut self, ends: impl Fn(&(AdjustmentId, i128, u64)) -> bool) {
         let free = self.free();
+        let plain_room = self.room() - self.given_in_all() + self.given_plainly() + self.used_credits();
         let before = self.pace();
         let ended: i128 = self.boosts.extract_if(.., |boost| ends(boost)).map(|(_, amount, _)| amount).sum();
         if matches!(self.rule, Some(Rule::Period { .. })) {
-            *self.given.entry(self.key()).or_default() += (ended - free).max(0);
+            *self.given.entry(self.key()).or_default() += (ended - plain_room.max(0)).max(0);
         }
         if let Some(((amount, _, burst_before), (_, per_ms, burst))) = before.zip(self.pace()) {
             self.level = self.level.min(burst * per_ms);
@@ -316,7 +430,7 @@ impl Balance {
     }
 
     /// The usage of an ended epoch stays, and only debt is repaid.
-    fn reverse(&mut self, epoch: u64, amount: i128, now: u64) {
+    fn reverse(&mut self, epoch: u64, amount: i128, id: ReservationId, now: u64) {
         let owed = self.owed();
         if self.epoch.is_some_and(|(start, end)| start == epoch && now < end) {
             let spent = &mut self.usage.entry(self.key()).or_default().1;
@@ -324,7 +438,7 @@ impl Balance {
             *spent -= back;
             self.repay(owed.min(back));
         } else {
-            self.repay_late((self.incarnation, epoch), owed.min(amount));
+            self.repay_late((self.incarnation, epoch), amount, self.booked_at(id));
         }
     }
 
@@ -374,9 +488,16 @@ impl Balance {
     fn roll(&mut self, at: u64) -> bool {
         let before = (self.carried_in, self.free(), self.owed());
         let mut carry = 0;
+        let plain_free = self.free() - self.credits_left().min(self.free());
+        let had_used_credits = self
+            .credits
+            .as_ref()
+            .is_some_and(|credits| credits.bought == 0 || !credits.previous.1.is_empty());
+        self.pass_credits_on(at);
+        let has_used_credits = self.credits.as_ref().is_some_and(|credits| !credits.previous.1.is_empty());
         match &self.rule {
             Some(Rule::Period { carry_over, carry_debt, .. }) => {
-                carry = self.free().min(i128::from(*carry_over));
+                carry = plain_free.min(i128::from(*carry_over));
                 if !carry_debt {
                     let owed = self.owed();
                     *self.overdraft.entry(self.key()).or_default() -= owed;
@@ -385,11 +506,7 @@ impl Balance {
             Some(Rule::Unlimited { .. }) => {}
             _ => return true,
         }
-        self.calendar = match &self.rule {
-            Some(Rule::Period { calendar, .. }) => Some(Arc::clone(calendar)),
-            Some(Rule::Unlimited { calendar }) => calendar.clone(),
-            _ => None,
-        };
+        self.calendar = calendar_of(self.rule.as_ref()).cloned();
         let Some(calendar) = &self.calendar else { return true };
         // Only the sum over ended epochs matters. An entry for each would make a long debt slow to replay.
         self.overdraft = BTreeMap::from([(self.key(), self.overdraft.values().sum())]);
@@ -399,7 +516,10 @@ impl Balance {
         self.boosts.retain(|(.., until)| *until > at);
         let repaid = self.owed().min(self.room().max(0));
         self.repay(repaid);
-        before == (self.carried_in, self.free(), self.owed()) && self.owed() == 0
+        before == (self.carried_in, self.free(), self.owed())
+            && self.owed() == 0
+            && !had_used_credits
+            && !has_used_credits
     }
 
     fn take_hidden(&mut self) -> (i128, i128) {
@@ -419,6 +539,14 @@ impl Balance {
     }
 
     fn change_rule(&mut self, at: u64, rule: Option<Rule>) {
+        if let Some(calendar) = calendar_of(rule.as_ref()) {
+            let was_anchored = calendar_of(self.rule.as_ref()).is_some_and(|old| old.period.is_anchored());
+            if self.begins_anew(calendar, at) {
+                self.pass_credits_on(at);
+            } else if calendar.period.is_anchored() || (was_anchored && calendar.period != Period::Lifetime) {
+                self.epoch = self.epoch.map(|(start, _)| (start, epoch_at(calendar, at).1));
+            }
+        }
         let burst_before = self.pace().map_or(0, |(.., burst)| burst);
         let (hidden, hidden_ms) = self.take_hidden();
         let old = std::mem::replace(&mut self.rule, rule);
@@ -474,9 +602,13 @@ impl Balance {
 
     /// The first calendar begins at once. Another one begins when the running epoch ends, or at once if that epoch has ended
     /// already (the limit was withdrawn) or is a lifetime.
-    fn enter_calendar(&mut self, calendar: &Arc<Calendar>, at: u64) {
+    fn begins_anew(&self, calendar: &Calendar, at: u64) -> bool {
         let endless = |end| end == u64::MAX && calendar.period != Period::Lifetime;
-        if self.epoch.is_none_or(|(_, end)| end <= at || endless(end)) {
+        self.epoch.is_none_or(|(_, end)| end <= at || endless(end))
+    }
+
+    fn enter_calendar(&mut self, calendar: &Arc<Calendar>, at: u64) {
+        if self.begins_anew(calendar, at) {
             self.incarnation += 1;
             self.epoch = Some(epoch_at(calendar, at));
             self.calendar = Some(Arc::clone(calendar));
@@ -495,22 +627,22 @@ impl Balance {
     fn lower(&mut self, id: ReservationId, freed: i128) {
         let Some((epoch, held)) = self.open.get(&id).copied() else { return };
         self.open.insert(id, (epoch, held - freed));
-        self.account(epoch, (freed, 0), (-freed, 0));
+        self.account(epoch, (freed, 0), (-freed, 0), u64::MAX);
     }
 
     fn end(&mut self, id: ReservationId, used: i128) {
         let Some((epoch, held)) = self.open.remove(&id) else { return };
         self.ended.insert(id, epoch);
-        self.account(epoch, (held, used), (-held, used));
+        self.account(epoch, (held, used), (-held, used), u64::MAX);
     }
 
     fn correct(&mut self, id: ReservationId, said: i128, used: i128) {
         let Some(epoch) = self.ended.get(&id).copied() else { return };
-        self.account(epoch, (said, used), (0, used - said));
+        self.account(epoch, (said, used), (0, used - said), self.booked_at(id));
     }
 
     /// Changes held and spent in the epoch of a hold. `held` is the amount that was held for `used`.
-    fn account(&mut self, epoch: EpochKey, (held, used): (i128, i128), change: (i128, i128)) {
+    fn account(&mut self, epoch: EpochKey, (held, used): (i128, i128), change: (i128, i128), booked: u64) {
         let (free, owed) = (self.free(), self.owed());
         let usage = self.usage.entry(epoch).or_default();
         usage.0 += change.0;
@@ -527,15 +659,17 @@ impl Balance {
                 *self.overdraft.entry(epoch).or_default() += used - held;
                 self.repay(used - held);
             }
+            Some(Rule::Unlimited { calendar: Some(_) }) if epoch != self.key() => {
+                self.repay_late(epoch, held - used, booked)
+            }
             Some(Rule::Unlimited { .. } | Rule::Concurrency { .. }) => {}
             None if self.is_bucket => self.bucket_debt = (owed + used - held).max(0),
             Some(Rule::Period { .. }) | None if used <= held => {
                 // A refund repays debt of any epoch first. This is booked in the epoch of the hold.
-                let repaid = owed.min(held - used);
                 if epoch == self.key() {
-                    self.repay(repaid);
+                    self.repay(owed.min(held - used));
                 } else {
-                    self.repay_late(epoch, repaid);
+                    self.repay_late(epoch, held - used, booked);
                 }
             }
             Some(Rule::Period { .. }) | None => {
@@ -554,10 +688,14 @@ impl Balance {
         self.available = self.free();
         self.debt = self.owed();
         self.gives = self.pace().map_or(self.given_in_all(), |(.., burst)| burst).max(0);
+        self.gives_plainly = self.given_plainly().max(0);
+        self.unused_credits = self.credits_left();
+        self.lasting =
+            if self.is_unlimited() { self.unused_credits } else { self.unused_credits.min(self.available) };
         self.most_ever = match &self.rule {
             Some(Rule::Bucket { .. }) => self.gives,
             Some(Rule::Period { carry_over, .. }) => {
-                (self.total().unwrap_or(0) + i128::from(*carry_over)).max(self.gives)
+                (self.total().unwrap_or(0) + i128::from(*carry_over) + self.lasting).max(self.gives)
             }
             _ => self.total().unwrap_or(0).max(self.gives),
         };

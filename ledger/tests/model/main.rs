@@ -7,6 +7,7 @@
 mod adjust;
 mod cases;
 mod compare;
+mod credits;
 mod decide;
 mod drive;
 mod epochs;
@@ -155,6 +156,14 @@ fn book_and_model_agree() {
         "wrong state",
     ];
     run_seeds(Script::generate, &wanted);
+}
+
+#[test]
+fn book_and_model_agree_on_subscriptions() {
+    run_seeds(
+        Script::with_subscriptions,
+        &["adjusted", "debt", "destructive", "disputed", "ended epoch", "reversal: in part"],
+    );
 }
 
 #[test]

@@ -42,7 +42,7 @@ impl Model {
     }
 
     /// What a plan would destroy, computed limit by limit from all reservations and lineages.
-    fn losses(&self, next: &Plan) -> Vec<(LimitId, LossyChange, u64, i128, i128)> {
+    fn losses(&self, next: &Plan) -> Vec<(LimitId, LossyChange, u64, i128, i128, i128)> {
         let Some(plan) = self.plan() else { return Vec::new() };
         let mut losses = Vec::new();
         let ids: BTreeSet<_> = plan.limits.iter().chain(&next.limits).map(|limit| limit.id.clone()).collect();
@@ -67,10 +67,12 @@ impl Model {
                 held += amounts.iter().sum::<i128>();
             }
             let of_limit = self.keys().into_iter().filter(lost);
-            let debt: i128 = of_limit.map(|key| self.balance(&key, self.clock_ms).debt).sum();
+            let balances: Vec<_> = of_limit.map(|key| self.balance(&key, self.clock_ms)).collect();
+            let debt: i128 = balances.iter().map(|balance| balance.debt).sum();
+            let credits: i128 = balances.iter().map(|balance| balance.unused_credits).sum();
             let never = matches!(change, LossyChange::UnitChanged { .. });
-            if never || reservations > 0 || debt > 0 {
-                losses.push((id, change, reservations, held, debt));
+            if never || reservations > 0 || debt > 0 || credits > 0 {
+                losses.push((id, change, reservations, held, debt, credits));
             }
         }
         losses
@@ -80,7 +82,12 @@ impl Model {
         let generation = self.generation();
         let Some(era) = self.eras.last() else { return Verdict::Invalid };
         // As for plans. This holds even if the record would be invalid under the active plan.
-        if era.records.get(&set.tenant) == set.record.as_ref() {
+        let kept_anchor = era.records.get(&set.tenant).and_then(|record| record.anchor);
+        let record = set
+            .record
+            .as_deref()
+            .map(|record| Arc::new(TenantRecord { anchor: record.anchor.or(kept_anchor), ..record.clone() }));
+        if era.records.get(&set.tenant) == record.as_ref() {
             return Verdict::Published { generation, changed: false };
         }
         if set.expected_generation.is_some_and(|expected| expected != generation) {
@@ -90,7 +97,7 @@ impl Model {
             return Verdict::Invalid;
         }
         let (plan, mut records) = (Arc::clone(&era.plan), era.records.clone());
-        match &set.record {
+        match &record {
             Some(record) => records.insert(set.tenant.clone(), Arc::clone(record)),
             None => records.remove(&set.tenant),
         };

@@ -47,7 +47,7 @@ pub enum Verdict {
     IdInFuture(u64),
     GenerationMismatch(u64),
     /// Limit, change, open reservations, held, debt.
-    Destructive(Vec<(LimitId, LossyChange, u64, i128, i128)>),
+    Destructive(Vec<(LimitId, LossyChange, u64, i128, i128, i128)>),
     Rejected(Box<No>),
 }
 
@@ -78,8 +78,8 @@ pub struct Booked {
     pub after: Figures,
 }
 
-/// Limit, remaining, held, used (of totals), debt.
-pub type Figures = (Option<i128>, Option<i128>, i128, Option<i128>, i128);
+/// Limit, remaining, held, used (of totals), debt, lasting credits.
+pub type Figures = (Option<i128>, Option<i128>, i128, Option<i128>, i128, i128);
 
 /// The figures that are shown for a balance.
 pub fn figures_of(balance: &Balance) -> Figures {
@@ -92,6 +92,7 @@ pub fn figures_of(balance: &Balance) -> Figures {
         cut(balance.held),
         balance.epoch.map(|_| cut(balance.spent)),
         cut(balance.debt),
+        cut(balance.lasting),
     )
 }
 

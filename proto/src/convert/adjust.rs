@@ -78,6 +78,8 @@ impl From<Adjustment> for v1::AdjustmentKind {
         let kind = match what {
             Adjustment::Grant(amount) => Wire::Grant(amount),
             Adjustment::Take(amount) => Wire::Take(amount),
+            Adjustment::GrantLasting(amount) => Wire::GrantLasting(amount),
+            Adjustment::TakeLasting(amount) => Wire::TakeLasting(amount),
             Adjustment::Charge(amount) => Wire::Charge(amount),
             Adjustment::Correct(amount) => Wire::Correct(amount),
             Adjustment::SetUsed(used) => Wire::SetUsed(used),
@@ -95,6 +97,8 @@ impl TryFrom<&v1::AdjustmentKind> for Adjustment {
         Ok(match required("kind", wire.kind.as_ref())? {
             Wire::Grant(amount) => Adjustment::Grant(*amount),
             Wire::Take(amount) => Adjustment::Take(*amount),
+            Wire::GrantLasting(amount) => Adjustment::GrantLasting(*amount),
+            Wire::TakeLasting(amount) => Adjustment::TakeLasting(*amount),
             Wire::Charge(amount) => Adjustment::Charge(*amount),
             Wire::Correct(amount) => Adjustment::Correct(*amount),
             Wire::SetUsed(used) => Adjustment::SetUsed(*used),
@@ -107,13 +111,13 @@ impl TryFrom<&v1::AdjustmentKind> for Adjustment {
 }
 
 impl From<Standing> for v1::Standing {
-    fn from(Standing { used, held, limit_amount, remaining, debt }: Standing) -> Self {
-        v1::Standing { used, held, limit: limit_amount, remaining, debt }
+    fn from(Standing { used, held, limit_amount, remaining, debt, lasting }: Standing) -> Self {
+        v1::Standing { used, held, limit: limit_amount, remaining, debt, lasting }
     }
 }
 
 impl From<v1::Standing> for Standing {
-    fn from(v1::Standing { used, held, limit, remaining, debt }: v1::Standing) -> Self {
-        Standing { used, held, limit_amount: limit, remaining, debt }
+    fn from(v1::Standing { used, held, limit, remaining, debt, lasting }: v1::Standing) -> Self {
+        Standing { used, held, limit_amount: limit, remaining, debt, lasting }
     }
 }

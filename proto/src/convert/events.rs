@@ -452,6 +452,12 @@ fn describe_adjustment(receipt: &AdjustmentReceipt) -> v1::Event {
     let (kind, amount, summary) = match what {
         Adjustment::Grant(amount) => ("ADJUSTED", Some(amount), format!("{amount} {unit} granted")),
         Adjustment::Take(amount) => ("ADJUSTED", Some(amount), format!("{amount} {unit} taken away")),
+        Adjustment::GrantLasting(amount) => {
+            ("ADJUSTED", Some(amount), format!("{amount} lasting {unit} granted"))
+        }
+        Adjustment::TakeLasting(amount) => {
+            ("ADJUSTED", Some(amount), format!("up to {amount} lasting {unit} taken away"))
+        }
         Adjustment::Charge(amount) => ("ADJUSTED", Some(amount), format!("{amount} {unit} charged")),
         Adjustment::Correct(amount) => {
             ("ADJUSTED", Some(amount), format!("usage corrected by {amount} {unit}"))

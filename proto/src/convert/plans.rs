@@ -59,7 +59,7 @@ pub fn decode_publish_request(
 
 impl From<&LimitLoss> for v1::LimitLoss {
     fn from(loss: &LimitLoss) -> Self {
-        let LimitLoss { limit, unit, change, reservations, held, debt } = loss;
+        let LimitLoss { limit, unit, change, reservations, held, debt, credits } = loss;
         use v1::LossyChange as Wire;
         let (change, unit_after) = match change {
             LossyChange::Removed => (Wire::Removed, None),
@@ -76,6 +76,7 @@ impl From<&LimitLoss> for v1::LimitLoss {
             reservations: *reservations,
             held: held.to_string(),
             debt: debt.to_string(),
+            credits: if *credits > 0 { credits.to_string() } else { String::new() },
             text: loss.to_string(),
         }
     }

@@ -23,7 +23,7 @@ use crate::words::Word;
 convert! {
     QuotaLine <=> QuotaLine {
         limit as limit_id, level, unit, user, route, model, region, labels, lane as shadow, used, held,
-        in_shards, disputed, limit_amount as limit, remaining, ratio_ppm, tier, debt, suspended, frozen,
+        in_shards, disputed, limit_amount as limit, remaining, lasting, ratio_ppm, tier, debt, suspended, frozen,
         closed, stopped, refusing, amount, reset_at_ms, generation, epoch_start_ms, boosts;
         encode { unit_name: None }
     }

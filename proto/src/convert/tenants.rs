@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::ids::LimitId;
-use holdfast_ledger::plan::{Override, Overrides, TenantRecord};
+use holdfast_ledger::plan::{Override, Overrides, TenantRecord, UtcTime};
 
 use crate::field::{FieldError, name, optional_name, required};
 use crate::table::nested;
@@ -15,8 +15,9 @@ nested! { TenantRecord as TenantRecord: |it| it.into(), |wire| wire.try_into(); 
 
 impl From<&TenantRecord> for v1::TenantRecord {
     fn from(record: &TenantRecord) -> Self {
-        let TenantRecord { tier, overrides, users } = record;
+        let TenantRecord { tier, overrides, users, anchor } = record;
         v1::TenantRecord {
+            anchor_ms: anchor.map(UtcTime::unix_ms),
             tier: tier.as_ref().map(|tier| tier.as_str().to_owned()),
             overrides: encode_overrides(overrides),
             users: users
@@ -46,8 +47,14 @@ impl TryFrom<&v1::TenantRecord> for TenantRecord {
             tier: optional_name("tier", wire.tier.as_deref())?,
             overrides: decode_overrides(&wire.overrides)?,
             users,
+            anchor: wire.anchor_ms.map(decode_anchor).transpose()?,
         })
     }
+}
+
+/// An instant as the anchor of a tenant.
+pub fn decode_anchor(unix_ms: u64) -> Result<UtcTime, FieldError> {
+    UtcTime::from_unix_ms(unix_ms).ok_or_else(|| FieldError::new("anchor", "is after the year 9999"))
 }
 
 pub(crate) fn encode_overrides(overrides: &Overrides) -> Vec<v1::LimitOverride> {

@@ -312,7 +312,7 @@ pub struct ShardRun {
 /// The kinds of adjustment. docs/reference/ledger-rules.md explains their effect on the balance.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdjustmentKind {
-    #[prost(oneof = "adjustment_kind::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "adjustment_kind::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub kind: ::core::option::Option<adjustment_kind::Kind>,
 }
 /// Nested message and enum types in `AdjustmentKind`.
@@ -340,6 +340,12 @@ pub mod adjustment_kind {
         /// Ends the boost that the adjustment with this ULID started.
         #[prost(string, tag = "7")]
         EndBoost(::prost::alloc::string::String),
+        /// Adds lasting credits, which never expire. They repay debt first.
+        #[prost(uint64, tag = "8")]
+        GrantLasting(u64),
+        /// Removes unused lasting credits, up to this amount.
+        #[prost(uint64, tag = "9")]
+        TakeLasting(u64),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -364,6 +370,9 @@ pub struct Standing {
     pub remaining: ::core::option::Option<u64>,
     #[prost(uint64, tag = "5")]
     pub debt: u64,
+    /// The lasting credits within `remaining`.
+    #[prost(uint64, tag = "6")]
+    pub lasting: u64,
 }
 /// The digest of the ledger's state after a log entry.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1413,6 +1422,9 @@ pub struct QuotaLine {
     /// Freezes cover all requests that it counts. `frozen` is set too.
     #[prost(bool, tag = "39")]
     pub stopped: bool,
+    /// The lasting credits within `remaining`. If the limit is unlimited, those that wait.
+    #[prost(uint64, tag = "40")]
+    pub lasting: u64,
 }
 /// Generated client implementations.
 pub mod quotas_client {
@@ -4566,6 +4578,9 @@ pub struct LimitLoss {
     /// The loss as text for people.
     #[prost(string, tag = "8")]
     pub text: ::prost::alloc::string::String,
+    /// Lasting credits that nobody could use, at least. Decimal text; empty if there are none.
+    #[prost(string, tag = "9")]
+    pub credits: ::prost::alloc::string::String,
 }
 /// One difference between two plans.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4592,6 +4607,9 @@ pub struct TenantRecord {
     /// Limits for single users. They override all others.
     #[prost(message, repeated, tag = "3")]
     pub users: ::prost::alloc::vec::Vec<UserOverrides>,
+    /// Where its billing periods begin; cut to whole seconds. If a new record has none, the tenant keeps its anchor.
+    #[prost(uint64, optional, tag = "4")]
+    pub anchor_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UserOverrides {
@@ -18723,12 +18741,15 @@ pub struct EpochBounds {
 pub struct Calendar {
     #[prost(enumeration = "calendar::Period", tag = "1")]
     pub period: i32,
-    /// SECONDS, DAYS: their number. WEEK: first weekday. MONTH: first day. YEAR: first month. Otherwise 0.
+    /// SECONDS, DAYS: their number. WEEK: first weekday. MONTH: first day. YEAR: first month. ANCHORED: months. Otherwise 0.
     #[prost(uint32, tag = "2")]
     pub count: u32,
     /// IANA name of the time zone.
     #[prost(string, tag = "3")]
     pub zone: ::prost::alloc::string::String,
+    /// Only for ANCHORED.
+    #[prost(uint64, tag = "4")]
+    pub anchor_ms: u64,
 }
 /// Nested message and enum types in `Calendar`.
 pub mod calendar {
@@ -18754,6 +18775,8 @@ pub mod calendar {
         Year = 6,
         Days = 7,
         Lifetime = 8,
+        /// Since rules version 17.
+        Anchored = 9,
     }
     impl Period {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -18771,6 +18794,7 @@ pub mod calendar {
                 Self::Year => "PERIOD_YEAR",
                 Self::Days => "PERIOD_DAYS",
                 Self::Lifetime => "PERIOD_LIFETIME",
+                Self::Anchored => "PERIOD_ANCHORED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -18785,6 +18809,7 @@ pub mod calendar {
                 "PERIOD_YEAR" => Some(Self::Year),
                 "PERIOD_DAYS" => Some(Self::Days),
                 "PERIOD_LIFETIME" => Some(Self::Lifetime),
+                "PERIOD_ANCHORED" => Some(Self::Anchored),
                 _ => None,
             }
         }
@@ -19570,6 +19595,36 @@ pub struct StoredLineage {
     /// Since rules version 16.
     #[prost(message, optional, tag = "33")]
     pub shortfall: ::core::option::Option<StoredShortfall>,
+    /// Since rules version 17.
+    #[prost(message, optional, tag = "34")]
+    pub credits: ::core::option::Option<StoredCredits>,
+}
+/// The lasting credits of a budget.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredCredits {
+    /// Of the current epoch, including those that it has used.
+    #[prost(message, optional, tag = "1")]
+    pub amount: ::core::option::Option<Wide>,
+    #[prost(message, repeated, tag = "2")]
+    pub phases: ::prost::alloc::vec::Vec<StoredPhase>,
+    /// What is held on the earlier accounts of the current epoch.
+    #[prost(message, optional, tag = "3")]
+    pub held_before: ::core::option::Option<Wide>,
+    /// The phases of the previous epoch, if it has used credits.
+    #[prost(message, repeated, tag = "4")]
+    pub previous: ::prost::alloc::vec::Vec<StoredPhase>,
+    #[prost(uint64, tag = "5")]
+    pub previous_start_ms: u64,
+}
+/// A part of an epoch in which the allowance was the same.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredPhase {
+    #[prost(uint64, tag = "1")]
+    pub until_ms: u64,
+    #[prost(message, optional, tag = "2")]
+    pub allowance: ::core::option::Option<Wide>,
+    #[prost(message, optional, tag = "3")]
+    pub used: ::core::option::Option<Wide>,
 }
 /// What a bucket lacked beyond its lowered burst.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

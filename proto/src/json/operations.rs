@@ -28,12 +28,14 @@ documents! {
         booked_revision: u64 = adjustment.revision,
         generation: u64 = adjustment.generation,
         at_ms: u64 = adjustment.at_ms,
+        warning?: Option<&'static str> = crate::figures::warn_of_grant(adjustment),
     }
 
-    /// Has one of its members. `until` goes with `boost`
+    /// Has one of its members. `until` goes with `boost`, and `lasting` with `grant` or `take`
     pub struct AdjustmentKind::of(kind: Option<&Kind>) {
-        grant?: Option<u64> = if let Some(Kind::Grant(amount)) = kind { Some(*amount) } else { None },
-        take?: Option<u64> = if let Some(Kind::Take(amount)) = kind { Some(*amount) } else { None },
+        grant?: Option<u64> = if let Some(Kind::Grant(amount) | Kind::GrantLasting(amount)) = kind { Some(*amount) } else { None },
+        take?: Option<u64> = if let Some(Kind::Take(amount) | Kind::TakeLasting(amount)) = kind { Some(*amount) } else { None },
+        lasting?: Option<bool> = matches!(kind, Some(Kind::GrantLasting(_) | Kind::TakeLasting(_))).then_some(true),
         charge?: Option<u64> = if let Some(Kind::Charge(amount)) = kind { Some(*amount) } else { None },
         correct?: Option<u64> = if let Some(Kind::Correct(amount)) = kind { Some(*amount) } else { None },
         set_used?: Option<u64> = if let Some(Kind::SetUsed(used)) = kind { Some(*used) } else { None },
@@ -47,6 +49,8 @@ documents! {
         held: u64 = standing.held,
         limit: Option<u64> = standing.limit,
         remaining: Option<u64> = standing.remaining,
+        /// The lasting credits within `remaining`. Absent if there are none
+        lasting?: Option<u64> = Some(standing.lasting).filter(|lasting| *lasting > 0),
         debt: u64 = standing.debt,
     }
 

@@ -81,6 +81,7 @@ documents! {
         text: String = loss.text.clone(),
         held?: Wide = loss.held.as_str().into(),
         debt?: Wide = loss.debt.as_str().into(),
+        credits?: Wide = loss.credits.as_str().into(),
     }
 
     /// The changes of a plan that have no effect, since a command has set another value

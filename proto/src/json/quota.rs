@@ -47,6 +47,8 @@ documents! {
         /// The amount of the plan or the override, if boosts, adjustments or a carried amount make `limit` differ from it
         amount?: Option<u64> = row.amount,
         remaining: Option<u64> = row.remaining,
+        /// The lasting credits within `remaining`. Absent if there are none
+        lasting?: Option<u64> = Some(row.lasting).filter(|lasting| *lasting > 0),
         debt: u64 = row.debt,
         /// Usage of a breach that waits for an operator. It takes nothing from the limit
         disputed: u64 = row.disputed,

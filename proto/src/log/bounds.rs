@@ -13,7 +13,7 @@ nested! { Calendar as Calendar: |it| it.into(), |wire| wire.try_into(); }
 
 impl From<&Calendar> for v1::Calendar {
     fn from(Calendar { period, zone }: &Calendar) -> Self {
-        let (period, count) = match *period {
+        let (kind, count) = match *period {
             Period::Seconds(count) => (Wire::Seconds, count),
             Period::Hour => (Wire::Hour, 0),
             Period::Day => (Wire::Day, 0),
@@ -22,8 +22,10 @@ impl From<&Calendar> for v1::Calendar {
             Period::Year(month) => (Wire::Year, month.into()),
             Period::Days(count) => (Wire::Days, count.into()),
             Period::Lifetime => (Wire::Lifetime, 0),
+            Period::Anchored { months, .. } => (Wire::Anchored, months.into()),
         };
-        v1::Calendar { period: period as i32, count, zone: zone.clone() }
+        let anchor_ms = if let Period::Anchored { anchor_ms, .. } = *period { anchor_ms } else { 0 };
+        v1::Calendar { period: kind as i32, count, zone: zone.clone(), anchor_ms }
     }
 }
 
@@ -54,6 +56,7 @@ impl TryFrom<&v1::Calendar> for Calendar {
                     })?)
                 }
                 Wire::Lifetime => Period::Lifetime,
+                Wire::Anchored => Period::Anchored { months: small()?, anchor_ms: wire.anchor_ms },
             };
         Ok(Calendar { period, zone: wire.zone.clone() })
     }

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::adjust::{Boost, Operated};
 use holdfast_ledger::labels::LineageId;
-use holdfast_ledger::record::{Lineage, LineageKey, Shortfall};
+use holdfast_ledger::record::{Credits, Lineage, LineageKey, Phase, Shortfall};
 
 use super::wide::{decode_i128, encode_i128};
 use crate::convert::labels::{decode_labels, encode_labels};
@@ -21,9 +21,11 @@ convert! {
             net_grants: operated.as_ref().and_then(|operated| encode_i128(operated.net)),
             boosts: operated.iter().flat_map(|operated| &operated.boosts).map(Into::into).collect(),
             shortfall: shortfall.as_deref().map(Into::into),
+            credits: credits.as_deref().map(Into::into),
         }
         decode {
             shortfall: shortfall.as_ref().map(Shortfall::try_from).transpose()?.map(Box::new),
+            credits: credits.as_ref().map(Credits::try_from).transpose()?.map(Box::new),
             crossed: decode_crossed(crossed)?,
             operated: {
                 let boosts = Decode::from_wire("boosts", boosts)?;
@@ -33,6 +35,8 @@ convert! {
         }
     }
     Shortfall <=> StoredShortfall { amount, refill_ms, full_ms }
+    Credits <=> StoredCredits { amount, phases, held_before, previous, previous_start_ms }
+    Phase <=> StoredPhase { until_ms, allowance, used }
     Boost <=> StoredBoost { id, amount, until_ms }
     // Without the labels.
     LineageKey <=> StoredLineageKey {

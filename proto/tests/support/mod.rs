@@ -25,13 +25,14 @@ use holdfast_ledger::ids::{IdError, TenantId};
 use holdfast_ledger::loss::{LimitLoss, LossyChange};
 use holdfast_ledger::member::{RetireMember, RetiredMember};
 use holdfast_ledger::plan::{
-    Calendar, Ladder, Level, Notify, Override, Overrides, Period, Plan, Rule, TenantRecord,
+    Calendar, Ladder, Level, Notify, Override, Overrides, Period, Plan, Rule, TenantRecord, UtcTime,
 };
 use holdfast_ledger::query::{PublishedPlan, QuotaLine, RolledBack, TenantVersion};
 use holdfast_ledger::record::FreezeKind;
 use holdfast_ledger::record::{
-    Account, CalendarRow, ClosedAccount, Columns, Freeze as FreezeRow, FreezeCause, FreezeScope, Header,
-    Lane, Leg, LimitKind, Lineage, LineageKey, Record, ReservationEnd, ReservationRow, Subject, Tombstone,
+    Account, CalendarRow, ClosedAccount, Columns, Credits, Freeze as FreezeRow, FreezeCause, FreezeScope,
+    Header, Lane, Leg, LimitKind, Lineage, LineageKey, Phase, Record, ReservationEnd, ReservationRow,
+    Subject, Tombstone,
 };
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::shadow::{ShadowCounts, ShadowDecision, Undecided};
@@ -271,13 +272,15 @@ impl Random {
     }
 
     pub fn adjust(&mut self) -> Adjust {
-        let what = match self.0.random_range(0..7) {
+        let what = match self.0.random_range(0..9) {
             0 => Adjustment::Grant(self.number()),
             1 => Adjustment::Take(self.number()),
             2 => Adjustment::Charge(self.number()),
             3 => Adjustment::Correct(self.number()),
             4 => Adjustment::SetUsed(self.number()),
             5 => Adjustment::Boost { amount: self.number(), until_ms: self.number() },
+            7 => Adjustment::GrantLasting(self.number()),
+            8 => Adjustment::TakeLasting(self.number()),
             _ => Adjustment::EndBoost { boost: self.adjustment_id() },
         };
         Adjust {
@@ -293,6 +296,7 @@ impl Random {
 
     pub fn standing(&mut self) -> Standing {
         Standing {
+            lasting: self.number(),
             used: self.number(),
             held: self.number(),
             limit_amount: self.maybe(Random::number),
@@ -423,6 +427,7 @@ impl Random {
 
     pub fn tenant_record(&mut self) -> TenantRecord {
         TenantRecord {
+            anchor: self.maybe(|random| UtcTime::from_unix_ms(random.0.random_range(0..1 << 47)).unwrap()),
             tier: self.maybe(Random::name),
             overrides: self.overrides(),
             users: self.list(3, |random| (random.name(), random.overrides())).into_iter().collect(),
@@ -430,7 +435,7 @@ impl Random {
     }
 
     pub fn calendar(&mut self) -> Calendar {
-        let period = match self.0.random_range(0..8) {
+        let period = match self.0.random_range(0..9) {
             0 => Period::Seconds(self.0.random()),
             1 => Period::Hour,
             2 => Period::Day,
@@ -438,6 +443,7 @@ impl Random {
             4 => Period::Month(self.0.random()),
             5 => Period::Year(self.0.random()),
             6 => Period::Days(self.0.random()),
+            7 => Period::Anchored { months: self.0.random(), anchor_ms: self.number() },
             _ => Period::Lifetime,
         };
         Calendar { period, zone: self.one_of(&["UTC", "Asia/Tokyo", "Europe/Amsterdam"]).to_owned() }
@@ -563,6 +569,7 @@ impl Random {
             _ => LossyChange::CurrencyChanged,
         };
         LimitLoss {
+            credits: self.number().into(),
             limit: self.name(),
             unit: self.unit(),
             change,
@@ -651,8 +658,24 @@ impl Random {
         }
     }
 
+    fn credits(&mut self) -> Credits {
+        let phase = |random: &mut Self| Phase {
+            until_ms: random.number(),
+            allowance: random.0.random(),
+            used: random.0.random(),
+        };
+        Credits {
+            amount: self.0.random(),
+            phases: self.list(3, phase),
+            held_before: self.0.random(),
+            previous: self.list(3, phase),
+            previous_start_ms: self.number(),
+        }
+    }
+
     pub fn lineage(&mut self) -> Lineage {
         Lineage {
+            credits: self.maybe(|random| Box::new(random.credits())),
             key: self.lineage_id(),
             unit: self.unit(),
             kind: self.one_of(&[LimitKind::Bucket, LimitKind::Concurrency, LimitKind::Total]),
@@ -809,6 +832,7 @@ impl Random {
 
     pub fn quota_line(&mut self) -> QuotaLine {
         QuotaLine {
+            lasting: self.number(),
             labels: self.labels(),
             limit: self.name(),
             level: self.one_of(&LEVELS),

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use holdfast_client::{CallError, Client};
 use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::{Adjust, Adjustment, AdjustmentId};
+use holdfast_proto::figures::warn_of_grant;
 use holdfast_proto::json;
 
 use crate::calls::{self, named_actor};
 use crate::commands::limits::limit::Subject;
-use crate::commands::{choices, money};
+use crate::commands::{choices, money, warnings};
 use crate::failure::{Failure, Outcome};
 use crate::parse::{self, Amount};
 use crate::settings::Settings;
@@ -30,6 +31,9 @@ pub struct Args {
     /// The adjustment.
     #[command(flatten)]
     what: What,
+    /// With --grant or --take: change the credits that never expire. The limit needs a period and the scope tenant
+    #[arg(long)]
+    lasting: bool,
     /// How long the boost lasts, from now
     #[arg(long = "for", conflicts_with = "until", value_name = "DURATION", value_parser = parse::duration_ms)]
     lasts: Option<u64>,
@@ -77,7 +81,10 @@ pub struct What {
 /// Makes the adjustment and shows its receipt.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let client = calls::client(settings)?;
-    let what = build_adjustment(&client, &args).await?;
+    let mut what = build_adjustment(&client, &args).await?;
+    if args.lasting {
+        what = what.to_lasting().ok_or_else(|| Failure::usage("--lasting is only for --grant and --take"))?;
+    }
     let now_ms = client.ask_ledger_ms().await;
     let actor = named_actor()?;
     let subject = args.subject.to_lineage_id(&args.limit)?;
@@ -112,6 +119,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     settings
         .output
         .show(&json::Adjustment::of(answer.revision, &adjustment), || adjustment_text(&adjustment, &money))?;
+    warnings::write(settings, warn_of_grant(&adjustment).map(str::to_owned).as_slice());
     money::warn_of_missing_currency(&money, &adjust.lineage.limit, args.what.amounts());
     Ok(())
 }

@@ -10,7 +10,7 @@ use holdfast_proto::documents;
 use holdfast_proto::json::{self, Changed, Instant, LimitAmount, SubjectNames};
 use holdfast_proto::ledger::command::{Freeze, Unfreeze};
 use holdfast_proto::ledger::labels::{LineageId, SetAmount};
-use holdfast_proto::ledger::plan::{Override, Plan};
+use holdfast_proto::ledger::plan::{Limit, Override, Plan};
 use holdfast_proto::ledger::query::BalanceChange;
 use holdfast_proto::ledger::{Adjust, Adjustment};
 use schemars::JsonSchema;
@@ -121,6 +121,7 @@ pub(super) struct NewAdjustment {
     epoch: Option<String>,
     grant: Option<Quantity>,
     take: Option<Quantity>,
+    lasting: Option<Lasting>,
     charge: Option<Quantity>,
     correct: Option<Quantity>,
     set_used: Option<Quantity>,
@@ -128,6 +129,20 @@ pub(super) struct NewAdjustment {
     #[schemars(with = "Option<Instant>")]
     until: Option<String>,
     end_boost: Option<Name>,
+}
+
+/// Whether a grant or a take is of credits that never expire. `"auto"`: if the limit accepts them
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "lasting must be true, false or \"auto\"")]
+enum Lasting {
+    Stated(bool),
+    Auto(Auto),
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum Auto {
+    Auto,
 }
 
 impl NewAdjustment {
@@ -162,6 +177,13 @@ impl NewAdjustment {
                 "send exactly one of grant, take, charge, correct, set_used, boost and end_boost".into()
             );
         };
+        let is_lasting = match self.lasting {
+            Some(Lasting::Stated(is_lasting)) => is_lasting,
+            Some(Lasting::Auto(Auto::Auto)) => plan.limit(&subject.limit).is_some_and(Limit::takes_credits),
+            None => false,
+        };
+        let what =
+            if is_lasting { what.to_lasting().ok_or("lasting goes only with grant or take")? } else { what };
         Ok((subject, what))
     }
 }

@@ -109,6 +109,10 @@ documents! {
         total: bool = limit.shape.calendar().is_some(),
         /// Whether what is used ever comes back
         resets: bool = limit.shape.calendar().is_none_or(|calendar| calendar.period != Period::Lifetime),
+        /// Whether its periods follow each tenant's anchor
+        anchored: bool = limit.is_anchored(),
+        /// Whether it accepts lasting credits
+        takes_credits: bool = limit.takes_credits(),
         /// Whether its `counts` can charge more tokens than a request has used
         counts_more: bool = counts_more(limit.counts),
         /// Only for those who may read the plan

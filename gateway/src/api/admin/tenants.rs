@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use holdfast_client::{CloseError, v1};
 use holdfast_proto::convert::operators::checked_reason;
+use holdfast_proto::convert::tenants::decode_anchor;
 use holdfast_proto::documents;
 use holdfast_proto::json::{Changed, ClosedTenant, Freeze, Instant, Labels, LimitAmount, override_in, value};
 use holdfast_proto::ledger::ids::TenantId;
@@ -64,6 +65,8 @@ documents! {
         };
     {
         tier: Option<String> = record.tier,
+        /// Where its billing periods begin
+        anchor?: Option<Instant> = record.anchor_ms.map(Instant),
         limits: Overrides = amounts(&record.overrides),
         users: BTreeMap<String, Overrides> = record.users.into_iter().map(|user| (user.user, amounts(&user.overrides))).collect(),
     }
@@ -107,6 +110,9 @@ async fn read(call: &Call, tenant: &TenantId, labels: &v1::TenantLabelsEntry) ->
 #[serde(deny_unknown_fields)]
 pub(super) struct NewRecord {
     tier: Option<Name>,
+    /// Where its billing periods begin. Absent: the tenant keeps its anchor
+    #[schemars(with = "Option<Instant>")]
+    anchor: Option<String>,
     limits: Option<RecordAmounts>,
     users: Option<BTreeMap<String, RecordAmounts>>,
 }
@@ -134,7 +140,10 @@ fn overrides(RecordAmounts(amounts): RecordAmounts, plan: &Plan) -> Result<plan:
     amounts.into_iter().map(read).collect()
 }
 
-pub(super) async fn set(call: &Call, NewRecord { tier, limits, users }: NewRecord) -> Answer<Changed> {
+pub(super) async fn set(
+    call: &Call,
+    NewRecord { tier, anchor, limits, users }: NewRecord,
+) -> Answer<Changed> {
     let plan = call.require_plan().await?;
     let users = users
         .into_iter()
@@ -142,12 +151,14 @@ pub(super) async fn set(call: &Call, NewRecord { tier, limits, users }: NewRecor
         .map(|(user, amounts)| Ok((name("user", &user)?, overrides(amounts, &plan)?)));
     let record = TenantRecord {
         tier: optional_name("tier", tier.as_deref())?,
+        anchor: read_anchor(anchor.as_deref())?,
         overrides: overrides(limits.unwrap_or_default(), &plan)?,
         users: users.collect::<Result<_, Problem>>()?,
     };
     let tenant: TenantId = call.parse_path_name("tenant")?;
     let mut warnings = twins::warn_of_record(&call.client, tenant.as_str(), &record).await;
     warnings.extend(gains::warn_of_record(&call.client, &plan, &tenant, Some(&record)).await);
+    warnings.extend(effects::warn_of_anchor(&plan, &record));
     Ok(add_warnings(change(call, Some(&record)).await?, &warnings))
 }
 
@@ -158,11 +169,15 @@ pub(super) struct NewTier {
     /// Null: the plan's default tier
     #[serde(deserialize_with = "Option::deserialize")]
     tier: Option<Name>,
+    /// Where its billing periods begin. Absent: the tenant keeps its anchor
+    #[schemars(with = "Option<Instant>")]
+    anchor: Option<String>,
 }
 
-pub(super) async fn set_tier(call: &Call, NewTier { tier }: NewTier) -> Answer<Changed> {
+pub(super) async fn set_tier(call: &Call, NewTier { tier, anchor }: NewTier) -> Answer<Changed> {
     let tenant: TenantId = call.parse_path_name("tenant")?;
     let tier = optional_name("tier", tier.as_deref())?;
+    let anchor = read_anchor(anchor.as_deref())?;
     let actor = call.actor()?;
     let plan = call.require_plan().await?;
     if let Some(refusal) = twins::find_record_refusal(&call.client, tenant.as_str(), &[]).await {
@@ -171,14 +186,20 @@ pub(super) async fn set_tier(call: &Call, NewTier { tier }: NewTier) -> Answer<C
     let mut record = TenantRecord::default();
     let edit = |current: &mut TenantRecord| {
         current.tier.clone_from(&tier);
+        current.anchor = anchor.or(current.anchor);
         record = current.clone();
     };
     // All tenants share one generation, so changes at the same time would only make each other start again.
     let turn = call.api.tier_changes.lock().await;
     let answer = call.client.change_tenant(tenant.as_str(), None, actor.as_str(), edit).await?;
     drop(turn);
-    let warnings = effects::warn_of_tier(&call.client, &plan, tenant.as_str(), &record).await;
+    let mut warnings = effects::warn_of_tier(&call.client, &plan, tenant.as_str(), &record).await;
+    warnings.extend(anchor.and(effects::warn_of_anchor(&plan, &record)));
     Ok(add_warnings(Changed::published(&answer), &warnings))
+}
+
+fn read_anchor(text: Option<&str>) -> Result<Option<plan::UtcTime>, Problem> {
+    Ok(fields::instant_ms("anchor", text)?.map(decode_anchor).transpose()?)
 }
 
 fn add_warnings(mut changed: Changed, warnings: &[String]) -> Changed {

@@ -4,11 +4,13 @@ use holdfast_ledger::adjust::{Adjust, Adjustment};
 use holdfast_ledger::answer::{Answer, Refusal};
 use holdfast_ledger::labels::LineageId;
 
+use super::balance::Shape;
 use super::labels::{ValuesVerdict, find_too_many_refusal};
 use super::news::EventContent;
-use super::{AHEAD_MS, LineageIndex, Tally, refusal};
+use super::{AHEAD_MS, Balance, LineageIndex, Tally, refusal};
 use crate::found::Kind;
 use crate::plans::unit_of_limit;
+use crate::subject::Dimension;
 
 impl Tally {
     pub(super) fn on_adjust(&mut self, adjust: &Adjust, answer: &Answer) {
@@ -90,19 +92,49 @@ impl Tally {
     fn change_balance(&mut self, lineage_index: LineageIndex, adjust: &Adjust) -> bool {
         let unit = unit_of_limit(self.lineages.at(lineage_index).limit);
         let clock_ms = self.clock_ms;
+        let is_of_tenant = self.lineages.at(lineage_index).scope == [Dimension::Tenant];
         let Some(balance) = self.lineages.balance(lineage_index) else { return false };
-        let charged = match adjust.what {
-            Adjustment::Grant(amount) => return balance.grant_more(amount),
-            Adjustment::Take(amount) => return balance.take_away(amount),
-            Adjustment::Correct(amount) => return balance.take_back(amount),
-            Adjustment::Boost { amount, until_ms } => {
-                return balance.begin_boost(adjust.id, amount, until_ms, clock_ms);
+        let takes_credits = is_of_tenant && balance.shape == Shape::Total && balance.rule.is_some();
+        if let Adjustment::Grant(_)
+        | Adjustment::Take(_)
+        | Adjustment::Boost { .. }
+        | Adjustment::EndBoost { .. } = adjust.what
+        {
+            // A refused adjustment changes nothing.
+            let mut changed = balance.clone();
+            changed.end_phase(clock_ms);
+            let is_booked = change_capacity(&mut changed, adjust, clock_ms);
+            if is_booked {
+                *balance = changed;
             }
-            Adjustment::EndBoost { boost } => return balance.end_boost(boost),
+            return is_booked;
+        }
+        let charged = match adjust.what {
+            Adjustment::GrantLasting(amount) if takes_credits => {
+                balance.change_credits(amount.into(), clock_ms);
+                return true;
+            }
+            Adjustment::TakeLasting(amount) if takes_credits => {
+                balance.change_credits(-i128::from(amount), clock_ms);
+                return true;
+            }
+            Adjustment::Correct(amount) => return balance.take_back(amount),
             Adjustment::Charge(amount) => balance.charge(amount).then_some(amount),
             Adjustment::SetUsed(used) => balance.set_used(used),
+            _ => None,
         };
         self.charged[unit as usize] += u128::from(charged.unwrap_or(0));
         charged.is_some()
+    }
+}
+
+/// False if the adjustment is invalid for this balance.
+fn change_capacity(balance: &mut Balance, adjust: &Adjust, clock_ms: u64) -> bool {
+    match adjust.what {
+        Adjustment::Grant(amount) => balance.grant_more(amount),
+        Adjustment::Take(amount) => balance.take_away(amount),
+        Adjustment::Boost { amount, until_ms } => balance.begin_boost(adjust.id, amount, until_ms, clock_ms),
+        Adjustment::EndBoost { boost } => balance.end_boost(boost),
+        _ => false,
     }
 }

@@ -3,6 +3,7 @@
 
 use holdfast_ledger::ids::AdjustmentId;
 
+use super::credits::Credits;
 use crate::facts::{Every, Rule};
 
 /// The kind of a limit, in the order in which refusals name limits. It does not change with the limit's rule.
@@ -76,6 +77,7 @@ pub struct Balance {
     carried_in: i128,
     /// Operators' grants minus takes in the current epoch.
     pub(super) net: i128,
+    pub(super) credits: Option<Credits>,
     /// The active boosts.
     pub(super) boosts: Vec<Boost>,
     /// Repaid debt of earlier epochs in the current epoch.
@@ -110,6 +112,7 @@ impl Balance {
             epoch_debt: 0,
             carried_in: 0,
             net: 0,
+            credits: None,
             boosts: Vec::new(),
             earlier_repaid: 0,
             stretch: 0,
@@ -152,8 +155,8 @@ impl Balance {
         })
     }
 
-    /// The total allowance of the current epoch.
-    pub(super) fn allowance(&self, limit: u64) -> i128 {
+    /// The allowance of the current epoch, without lasting credits.
+    pub(super) fn plain_allowance(&self, limit: u64) -> i128 {
         i128::from(limit) + self.carried_in + self.net
     }
 
@@ -171,6 +174,7 @@ impl Balance {
     pub fn advance(&mut self, until_ms: u64) {
         while let Some(end_ms) = self.next_boost_end_ms().filter(|end_ms| *end_ms <= until_ms) {
             self.pass_time(end_ms);
+            self.end_phase(end_ms);
             let before = self.before_boosts_end();
             self.end_boosts(end_ms);
             self.remove_boost_capacity(before);
@@ -187,9 +191,15 @@ impl Balance {
         self.passed.extend(ended.map(|boost| TimedChange::BoostEnded(boost.id)));
     }
 
-    /// The sum of the active boosts, and the available amount.
+    /// The sum of the active boosts, and the available amount without lasting credits.
     pub(super) fn before_boosts_end(&self) -> (i128, i128) {
-        (self.boosts.iter().map(|boost| i128::from(boost.amount)).sum(), self.available())
+        let available = match self.boosted_rule() {
+            Some(Rule::Period { limit, .. }) => {
+                (self.plain_allowance(limit) - self.used + self.epoch_debt + self.used_credits()).max(0)
+            }
+            _ => self.available(),
+        };
+        (self.boosts.iter().map(|boost| i128::from(boost.amount)).sum(), available)
     }
 
     /// Call this after boosts have ended, with the earlier result of `before_boosts_end`. A bucket's level is cut to
@@ -281,6 +291,7 @@ impl Balance {
                 balance.epoch_debt,
                 balance.earlier_repaid,
                 balance.boosts.len(),
+                balance.credits.clone(),
             )
         };
         let before = figures(self);
@@ -298,7 +309,8 @@ impl Balance {
         }
 
         // Begin the next epoch. Its allowance first repays debt.
-        let carried = self.available().min(carry_over);
+        let carried = (self.available() - self.lasting()).clamp(0, carry_over);
+        self.pass_credits_on(end_ms);
         self.begin_epoch(carried, every.end_after(end_ms));
         self.epoch_start_ms = end_ms;
         // A boost that ends at the start of the epoch does not count for it.
@@ -326,11 +338,11 @@ impl Balance {
     fn skip_in_debt(&mut self, until_ms: u64, rule: Rule) {
         let Rule::Period { limit: limit @ 1.., every, carry_debt: true, .. } = rule else { return };
         let Some(end_ms) = self.epoch_end_ms.filter(|end_ms| *end_ms < until_ms) else { return };
-        let Some(length_ms) = every.end_after(end_ms).map(|next_ms| next_ms - end_ms) else { return };
+        let Some((stride, length_ms)) = every.find_stride() else { return };
         let repaying = u64::try_from(self.debt / i128::from(limit) - 2).unwrap_or(0);
-        let epochs = repaying.min((until_ms - end_ms) / length_ms);
-        self.debt -= i128::from(epochs) * i128::from(limit);
-        self.epoch_end_ms = Some(end_ms + epochs * length_ms);
+        let strides = (repaying / stride).min((until_ms - end_ms) / length_ms);
+        self.debt -= i128::from(strides * stride) * i128::from(limit);
+        self.epoch_end_ms = Some(end_ms + strides * length_ms);
     }
 
     fn begin_epoch(&mut self, carried: i128, end_ms: Option<u64>) {
@@ -355,6 +367,9 @@ impl Balance {
         self.begin_epoch(0, every.and_then(|every| every.end_after(at_ms)));
         self.epoch_start_ms = every.map_or(0, |every| every.start_of(at_ms));
         self.grant();
+        if self.credits.is_some() {
+            self.repay(self.available());
+        }
     }
 
     fn grant(&mut self) {
@@ -373,6 +388,7 @@ impl Balance {
         if rule == self.rule {
             return;
         }
+        self.end_phase(at_ms);
         let Some(rule) = rule else {
             self.rule = None;
             self.level = 0;
@@ -383,8 +399,14 @@ impl Balance {
         let continues = self.continues_under(&rule, shape, at_ms);
         self.shape = shape;
         if !continues {
+            self.pass_credits_on(at_ms);
             self.start(rule, at_ms);
             return;
+        }
+        // A change from or to an anchor moves the end of the current epoch.
+        let everies = [self.rule.as_ref(), Some(&rule)].map(|rule| rule.and_then(every_of));
+        if everies.iter().any(|every| matches!(every, Some(Every::Month(_)))) {
+            self.epoch_end_ms = everies[1].and_then(|every| every.end_after(at_ms)).or(self.epoch_end_ms);
         }
         self.continue_with(rule);
     }

@@ -22,7 +22,7 @@ impl Balance {
         if stretch >= self.epoch_first {
             self.held -= i128::from(held);
         }
-        self.book(stretch, i128::from(held), i128::from(spent), before);
+        self.book(stretch, i128::from(held), i128::from(spent), before, u64::MAX);
     }
 
     /// The amount in shards that may still return. For a bucket this is 0, since it counts as used and refills.
@@ -69,33 +69,35 @@ impl Balance {
         if stretch >= self.epoch_first {
             self.lent -= i128::from(lent);
         }
-        self.book(stretch, i128::from(lent), i128::from(used), before);
+        self.book(stretch, i128::from(lent), i128::from(used), before, u64::MAX);
     }
 
     /// Corrects the usage of a hold from `stretch`, from `before` to `actual`. A total's usage does not fall below 0.
-    pub fn correct(&mut self, stretch: u32, before: u64, actual: u64) {
+    pub fn correct(&mut self, stretch: u32, before: u64, actual: u64, booked_ms: u64) {
+        let paid_before = self.paid();
         let before = i128::from(before);
         let is_running_total = self.shape == Shape::Total && stretch >= self.epoch_first;
         let least = if is_running_total { before - self.settled_usage() } else { 0 };
         let available = self.available();
-        self.book(stretch, before, i128::from(actual).max(least), available);
+        self.book(stretch, before, i128::from(actual).max(least), available, booked_ms);
+        self.unpay(paid_before, booked_ms);
     }
 
     /// Replaces the amount `held` with the amount `spent`. `before` is what was available before this change.
-    fn book(&mut self, stretch: u32, held: i128, spent: i128, before: i128) {
+    fn book(&mut self, stretch: u32, held: i128, spent: i128, before: i128, booked_ms: u64) {
         let same_epoch = stretch >= self.epoch_first;
         if same_epoch {
             self.used += spent - held;
         }
         if spent <= held {
-            self.give_back(held - spent, stretch, same_epoch);
+            self.give_back(held - spent, stretch, same_epoch, booked_ms);
         } else {
             self.overrun(spent - held, before, stretch, same_epoch);
         }
     }
 
-    /// Returns an unused amount. If its epoch has ended, the amount can only repay debt.
-    fn give_back(&mut self, amount: i128, stretch: u32, same_epoch: bool) {
+    /// Returns an unused amount. If its epoch has ended, the amount can only repay debt and return credits.
+    fn give_back(&mut self, amount: i128, stretch: u32, same_epoch: bool, booked_ms: u64) {
         if stretch == self.stretch {
             self.credit(amount);
             return;
@@ -106,6 +108,8 @@ impl Balance {
         if same_epoch {
             self.epoch_debt -= repaid;
             self.credit(amount - repaid);
+        } else {
+            self.unpay_earlier(|_, first| stretch >= first, amount - repaid, booked_ms);
         }
     }
 
@@ -149,7 +153,7 @@ impl Balance {
         match self.boosted_rule() {
             Some(Rule::Bucket { .. }) => self.level -= amount.min(self.level),
             Some(Rule::Period { limit, .. } | Rule::Slots { limit }) => {
-                if amount > self.allowance(limit) {
+                if amount > self.plain_allowance(limit) {
                     return false;
                 }
                 self.net -= amount;
@@ -165,7 +169,7 @@ impl Balance {
             return false;
         }
         let before = self.available();
-        self.book(self.stretch, 0, i128::from(amount), before);
+        self.book(self.stretch, 0, i128::from(amount), before, u64::MAX);
         true
     }
 
@@ -175,13 +179,17 @@ impl Balance {
         if self.rule.is_none() || self.shape != Shape::Total || amount > self.settled_usage() {
             return false;
         }
+        let paid_before = self.paid();
         self.used -= amount;
         self.credit(amount);
+        self.unpay(paid_before, u64::MAX);
         true
     }
 
     /// An operator takes back usage of the epoch with this start. After the epoch, it only repays debt. False: nothing changes.
-    pub(super) fn reverse(&mut self, epoch_start_ms: u64, amount: u64, now_ms: u64) -> bool {
+    pub(super) fn reverse(&mut self, epoch_start_ms: u64, amount: u64, booked_ms: u64, now_ms: u64) -> bool {
+        let paid_before = self.paid();
+        let whole = i128::from(amount);
         let runs =
             self.epoch_start_ms == epoch_start_ms && self.epoch_end_ms.is_none_or(|end_ms| now_ms < end_ms);
         let is_running = runs && self.shape == Shape::Total;
@@ -189,8 +197,10 @@ impl Balance {
         if is_running {
             self.used -= amount;
             self.credit(amount);
+            self.unpay(paid_before, booked_ms);
         } else {
             self.debt -= amount;
+            self.unpay_earlier(|start_ms, _| start_ms == epoch_start_ms, whole - amount, booked_ms);
         }
         amount > 0
     }
@@ -232,7 +242,7 @@ impl Balance {
     }
 
     /// The settled usage of the current epoch.
-    fn settled_usage(&self) -> i128 {
+    pub(super) fn settled_usage(&self) -> i128 {
         self.used - self.held - self.in_shards()
     }
 

@@ -16,7 +16,7 @@ impl Balance {
         let capacity_max = match self.boosted_rule() {
             Some(Rule::Bucket { burst, .. }) => i128::from(burst),
             Some(Rule::Period { limit, carry_over, .. }) => {
-                (i128::from(limit) + i128::from(carry_over)).max(self.allowance(limit))
+                (i128::from(limit) + i128::from(carry_over) + self.lasting()).max(self.allowance(limit))
             }
             Some(Rule::Slots { limit }) => i128::from(limit).max(self.allowance(limit)),
             Some(Rule::Unlimited { .. }) | None => return Ok(()),

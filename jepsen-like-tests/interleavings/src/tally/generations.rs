@@ -7,6 +7,7 @@ use holdfast_ledger::command::{Freeze, PublishPlan, RollBack, SetTenant, Unfreez
 
 use super::news::EventContent;
 use super::{Facts, Tally, refusal};
+use crate::facts::ANCHOR;
 use crate::found::Kind;
 use crate::plans::TENANTS;
 use crate::subject::{Dimension, Subject};
@@ -106,7 +107,10 @@ impl Tally {
                 format!("record of generation {generation}, expected {counted}")
             });
         }
-        self.records[tenant] = family_record.map(|settable| settable.record.clone());
+        // A record without an anchor keeps the earlier one. The first one in a record counts.
+        let kept = self.records[tenant].iter().flatten().find(|(id, _)| *id == ANCHOR).copied();
+        self.records[tenant] =
+            family_record.map(|settable| settable.record.iter().copied().chain(kept).collect());
         self.apply_rules();
     }
 

@@ -132,11 +132,18 @@ impl Lineages {
     }
 
     /// Takes back usage of the epoch with this start. If that changes nothing, the ledger need not have the lineage.
-    pub(super) fn reverse(&mut self, index: LineageIndex, epoch_start_ms: u64, amount: u64, now_ms: u64) {
+    pub(super) fn reverse(
+        &mut self,
+        index: LineageIndex,
+        epoch_start_ms: u64,
+        amount: u64,
+        booked_ms: u64,
+        now_ms: u64,
+    ) {
         let row = &mut self.rows[index];
         let before = row.capacity_and_usage();
         let Some(balance) = &mut row.balance else { return };
-        row.touched |= balance.reverse(epoch_start_ms, amount, now_ms);
+        row.touched |= balance.reverse(epoch_start_ms, amount, booked_ms, now_ms);
         row.arm_if_better(before, true);
     }
 

@@ -6,6 +6,7 @@ mod admissions;
 mod balance;
 mod bookings;
 mod cases;
+mod credits;
 mod decisions;
 mod generations;
 mod labels;
@@ -70,6 +71,8 @@ pub(super) struct KnownId {
 /// An admission.
 #[derive(Clone, Debug)]
 struct TalliedReservation {
+    /// When it was first settled; `u64::MAX` until then.
+    settled_at_ms: u64,
     subject: Subject,
     lane: Lane,
     facts: Arc<Facts>,
@@ -108,6 +111,7 @@ impl TalliedReservation {
         revision: u64,
     ) -> TalliedReservation {
         TalliedReservation {
+            settled_at_ms: u64::MAX,
             subject: subject.clone(),
             lane,
             facts,

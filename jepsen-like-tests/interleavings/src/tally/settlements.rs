@@ -100,6 +100,9 @@ impl Tally {
 
     fn mark_settled(&mut self, id: ReservationId, in_debt: bool) -> State {
         let ended = if in_debt { State::SettledWithDebt } else { State::Settled };
+        if let Some(life) = self.known.get_mut(&id).and_then(|known| known.life.as_mut()) {
+            life.settled_at_ms = life.settled_at_ms.min(self.clock_ms);
+        }
         self.set_state(id, ended);
         ended
     }
@@ -181,7 +184,7 @@ impl Tally {
             taken_back.push(less);
             let Some(balance) = self.lineages.balance(leg.lineage_index) else { continue };
             if leg.unit != Unit::Slots {
-                balance.correct(leg.stretch, booked_before, actual - leg.unbooked);
+                balance.correct(leg.stretch, booked_before, actual - leg.unbooked, life.settled_at_ms);
             }
             in_debt |= balance.debt > 0;
         }

@@ -62,6 +62,8 @@ struct TalliedShard {
     corrected: Option<Amounts>,
     /// The amounts that returned to the limits at the shard's end, or at its correction.
     returned: Amounts,
+    /// When it has last ended.
+    ended_at_ms: u64,
     /// `None`: it is open.
     forget_at_ms: Option<u64>,
 }
@@ -338,6 +340,7 @@ impl Tally {
             reported: ReportedUsage::default(),
             by_operator: false,
             corrected: None,
+            ended_at_ms: 0,
             returned: Amounts::NONE,
             forget_at_ms: None,
         });
@@ -436,11 +439,12 @@ impl Tally {
                     balance.end_lent(leg.stretch, leg.amount, used);
                 } else if unit != Unit::Slots {
                     // The shard was lost: its slots are back, and the rest has counted as used.
-                    balance.correct(leg.stretch, leg.amount, used);
+                    balance.correct(leg.stretch, leg.amount, used, row.ended_at_ms);
                 }
             }
         }
         row.state = state;
+        row.ended_at_ms = clock_ms;
         row.reported = reported;
     }
 
@@ -530,7 +534,7 @@ impl Tally {
                 }
                 self.charged[unit as usize] += u128::from(spent.saturating_sub(before));
                 if let Some(balance) = self.lineages.balance(leg.lineage_index) {
-                    balance.correct(leg.stretch, before, spent);
+                    balance.correct(leg.stretch, before, spent, row.ended_at_ms);
                 }
             }
         }

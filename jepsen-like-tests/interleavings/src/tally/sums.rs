@@ -178,15 +178,16 @@ fn find_difference(
         i128::from(quota.debt),
         i128::from(quota.in_shards),
         i128::from(quota.disputed),
+        i128::from(quota.lasting),
     );
-    let counted = (available, balance.held, balance.debt, balance.in_shards(), disputed);
+    let counted = (available, balance.held, balance.debt, balance.in_shards(), disputed, balance.lasting());
     if shown == counted {
         return None;
     }
     // The third figure is the debt.
     let kind = if shown.2 < counted.2 { Kind::ForgottenDebt } else { Kind::Conservation };
     let detail = format!(
-        "{} of {:?} ({:?}): the ledger shows (remaining, held, debt, in shards, disputed) {shown:?}, expected {counted:?}",
+        "{} of {:?} ({:?}): the ledger shows (remaining, held, debt, in shards, disputed, lasting) {shown:?}, expected {counted:?}",
         row.limit, row.subject, row.lane
     );
     Some((kind, detail))

@@ -171,6 +171,13 @@ impl World<'_> {
 
     fn draw_adjustment(&mut self) -> Adjustment {
         let amount = ADJUSTED[self.choices.index(ADJUSTED.len())];
+        if self.family.sells_credits && self.choices.chance(50) {
+            return if self.choices.chance(75) {
+                Adjustment::GrantLasting(amount)
+            } else {
+                Adjustment::TakeLasting(amount)
+            };
+        }
         match self.choices.below(8) {
             0 => Adjustment::Grant(amount),
             1 => Adjustment::Take(amount),
@@ -189,6 +196,7 @@ impl World<'_> {
         self.report.counts.adjustments += 1;
         let until_ms = self.now_ms + BOOSTED_MS[1 + self.choices.index(3)];
         let what = match self.choices.below(2) {
+            _ if self.family.sells_credits => Adjustment::GrantLasting(GRANTED_FIRST),
             0 => Adjustment::Grant(GRANTED_FIRST),
             _ => Adjustment::Boost { amount: GRANTED_FIRST, until_ms },
         };

@@ -99,6 +99,8 @@ fn write_adjustment(what: &Adjustment, out: &mut RowBytes) {
         Adjustment::SetUsed(amount) => (5, amount),
         Adjustment::Boost { amount, .. } => (6, amount),
         Adjustment::EndBoost { .. } => (7, 0),
+        Adjustment::GrantLasting(amount) => (8, amount),
+        Adjustment::TakeLasting(amount) => (9, amount),
     };
     out.put_u8(tag);
     out.put_u64(amount);
@@ -110,10 +112,15 @@ fn write_adjustment(what: &Adjustment, out: &mut RowBytes) {
 }
 
 fn write_standing(standing: &Standing, out: &mut RowBytes) {
-    let Standing { used, held, limit_amount, remaining, debt } = standing;
+    let Standing { used, held, limit_amount, remaining, debt, lasting } = standing;
     out.put_u64(*used);
     out.put_u64(*held);
     out.put_option(*limit_amount);
     out.put_option(*remaining);
     out.put_u64(*debt);
+    // Nothing is written for 0, so that such a receipt has the same hash as under earlier rules versions.
+    if *lasting > 0 {
+        out.put_u8(17);
+        out.put_u64(*lasting);
+    }
 }

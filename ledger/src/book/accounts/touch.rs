@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::book::accounts::lineage::LineageOutput;
+use crate::book::accounts::lineage::lasting::LATEST_MS;
 use crate::book::plans::calendars::MissingEpochBounds;
 use crate::book::store::derived::IdRow;
 use crate::book::{Book, BookReservation, CountChange, Legs};
@@ -199,17 +200,19 @@ impl Book {
 
     /// Books the difference between an estimate and the real usage on a leg of a settled reservation, whose lineage was touched.
     /// Returns the remaining debt.
-    pub(crate) fn correct_leg(&mut self, leg: &Leg, before: u64, actual: u64, id: ReservationId) -> u128 {
+    pub(crate) fn correct_leg(&mut self, leg: &Leg, before: u64, actual: u64, row: &BookReservation) -> u128 {
+        let booking = (row.id, row.ended.as_ref().map_or(LATEST_MS, |ended| ended.at_ms));
+        let id = row.id;
         let debt_before = self.lineages.get(leg.lineage).debt;
         if self.lineages.get(leg.lineage).current.number == leg.account {
             let row = self.lineages.get_mut(leg.lineage);
-            row.correct_current(before, actual, id, &mut self.entry.sink);
+            row.correct_current(before, actual, booking, &mut self.entry.sink);
         } else {
             let closed = self.find_closed_index(leg);
             self.note_closed(closed);
             let row = self.lineages.get_mut(leg.lineage);
             let account = &mut self.closed.get_mut(closed).account;
-            row.correct_closed(account, before, actual, id, &mut self.entry.sink);
+            row.correct_closed(account, before, actual, booking, &mut self.entry.sink);
         }
         self.note_debt(leg, debt_before, id);
         self.store_lineage_output(leg.lineage);

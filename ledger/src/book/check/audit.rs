@@ -473,6 +473,15 @@ fn audit_lineage(row: &Lineage, earlier: &[&Account], findings: &mut Findings) {
         "the usage of earlier accounts",
         (row.past_used, used.plus(row.archived_used)),
     );
+    if let Some(credits) = &row.credits {
+        let held = epoch_accounts().map(|account| account.columns.reserved).exact_sum();
+        findings.check_equal(
+            ViolatedRule::C4,
+            location,
+            "the holds of earlier accounts",
+            (credits.held_before, held),
+        );
+    }
     // The debt of archived accounts is known only as a sum over all epochs, so this needs all accounts of the epoch.
     if epoch_accounts().count() as u64 == u64::from(row.current.number.minus(row.epoch_first)) {
         let debt = sum_debt(&mut epoch_accounts());

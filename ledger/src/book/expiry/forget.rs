@@ -228,7 +228,12 @@ impl Book {
     /// Whether a lineage equals a new one, so that dropping it changes no answer.
     fn equals_new_lineage(&mut self, row_index: u32) -> Result<bool, MissingEpochBounds> {
         let row = self.lineages.get(row_index);
-        if row.debt > 0 || row.legs > 0 || row.operated.is_some() || row.shortfall.is_some() {
+        if row.debt > 0
+            || row.legs > 0
+            || row.operated.is_some()
+            || row.shortfall.is_some()
+            || row.credits.is_some()
+        {
             return Ok(false);
         }
         if row.rule.is_none() {

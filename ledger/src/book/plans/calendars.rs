@@ -1,6 +1,6 @@
 //! Stores the bounds of epochs: when each begins and ends. Time zone data differs between machines, so the leader
-//! computes the bounds that depend on it and sends them in log entries. Periods of a fixed number of seconds are
-//! computed here.
+//! computes the bounds that depend on it and sends them in log entries. Periods of a fixed number of seconds, and
+//! those of an anchor, are computed here.
 //!
 //! A new lineage replays the old plans that the ledger keeps, so it needs their bounds too.
 
@@ -11,7 +11,7 @@ use crate::book::Book;
 use crate::book::store::hashing::hash_calendar;
 use crate::command::EpochBounds;
 use crate::exact::Exact;
-use crate::plan::{Calendar, Period};
+use crate::plan::{AnchoredDates, Calendar, Period};
 
 impl Book {
     /// Drops bounds that nothing can ask for any more. A lineage needs those from its running epoch on. A new lineage needs
@@ -100,6 +100,11 @@ impl Calendars {
     pub(crate) fn epoch_at(&self, calendar: &Arc<Calendar>, at_ms: u64) -> Result<Epoch, MissingEpochBounds> {
         match calendar.period {
             Period::Lifetime => Ok((0, None)),
+            Period::Anchored { months, anchor_ms } => {
+                let dates = AnchoredDates::new(anchor_ms, months);
+                let number = dates.number_at(at_ms);
+                Ok((dates.date_ms(number).ok_or(MissingEpochBounds)?, dates.date_ms(number.plus(1))))
+            }
             Period::Seconds(seconds) => {
                 let length = seconds_ms(seconds);
                 let start = at_ms.divided_by(length).times(length);
@@ -150,6 +155,11 @@ impl Calendars {
     ) -> Result<(u64, u64), MissingEpochBounds> {
         match calendar.period {
             Period::Lifetime => Ok((0, from_ms)),
+            Period::Anchored { months, anchor_ms } => {
+                let dates = AnchoredDates::new(anchor_ms, months);
+                let count = dates.number_at(until_ms).saturating_sub(dates.number_at(from_ms));
+                Ok((count, if count == 0 { from_ms } else { self.epoch_at(calendar, until_ms)?.0 }))
+            }
             Period::Seconds(seconds) => {
                 let length = seconds_ms(seconds);
                 let count = until_ms.divided_by(length).saturating_sub(from_ms.divided_by(length));
@@ -171,6 +181,10 @@ impl Calendars {
         match calendar.period {
             Period::Lifetime => (n == 0).then_some(end_ms),
             _ if n == 0 => Some(end_ms),
+            Period::Anchored { months, anchor_ms } => {
+                let dates = AnchoredDates::new(anchor_ms, months);
+                dates.date_ms(dates.number_at(end_ms).checked_add(n)?)
+            }
             // The running epoch may be the last of another calendar, and end anywhere between two bounds of this one.
             Period::Seconds(seconds) => {
                 let length_ms = seconds_ms(seconds);

@@ -181,7 +181,12 @@ pub(crate) fn resolve_rule(
     let (planned, amount) = resolve_overrides(plan, limit, key, command_record, amount);
     let chosen_override =
         amount.and_then(|amount| amount.amount).or(planned.map(|(chosen_override, _)| chosen_override));
-    chosen_override.map_or_else(|| limit.rule.clone(), |chosen_override| limit.with_override(chosen_override))
+    let rule = chosen_override.map_or_else(|| limit.rule.clone(), |chosen| limit.with_override(chosen));
+    if limit.is_anchored() {
+        rule.for_tenant(key.tenant.as_ref().and_then(|tenant| plan.record_for(tenant, command_record)))
+    } else {
+        rule
+    }
 }
 
 /// Where the amount in [`resolve_rule`] comes from.

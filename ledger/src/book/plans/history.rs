@@ -229,7 +229,8 @@ impl Generations {
         let before = plan.record_for(&before.tenant, before.record.as_deref());
         let after = plan.record_for(&after.tenant, after.record.as_deref());
         let user = key.user.as_ref();
-        record_settings_for_limit(before, &key.limit, user)
-            == record_settings_for_limit(after, &key.limit, user)
+        before.and_then(|record| record.anchor) == after.and_then(|record| record.anchor)
+            && record_settings_for_limit(before, &key.limit, user)
+                == record_settings_for_limit(after, &key.limit, user)
     }
 }

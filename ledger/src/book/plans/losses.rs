@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::book::Book;
+use crate::book::accounts::lineage::change::moves_running_end;
 use crate::book::plans::generations::{PlanVersion, has_matching_scope, limit_kind};
-use crate::exact::Exact;
+use crate::exact::{Exact, ExactSum};
 use crate::ids::LimitId;
 use crate::labels::{Labels, LineageId};
+use crate::limits::CREDITED_READ_MAX;
 use crate::loss::{LimitLoss, LossyChange};
 use crate::plan::{Level, Limit, Plan};
 use crate::record::{Lane, LineageKey};
@@ -33,7 +35,8 @@ impl Book {
         const ANY: &str = "any";
         let end_of = |new: &Limit| {
             let old = self.plan()?.plan.limit(&new.id).filter(|old| old.unit == new.unit)?;
-            if old.shape.calendar()? == new.shape.calendar()? {
+            let (before, after) = (old.shape.calendar()?, new.shape.calendar()?);
+            if before == after || moves_running_end(Some(before), after) {
                 return None;
             }
             // The running epoch may belong to an even earlier calendar. Opening a lineage finds that epoch. The subject
@@ -71,9 +74,10 @@ impl Book {
             return Vec::new();
         }
         self.add_lost_balances(plan, &mut losses, by_sums);
-        // A change is reported if it loses holds or debt, or if it is never allowed.
-        let is_reported =
-            |loss: &LimitLoss| loss.reservations > 0 || loss.debt > 0 || !loss.change.is_forceable();
+        // A change is reported if it loses holds, debt or credits, or if it is never allowed.
+        let is_reported = |loss: &LimitLoss| {
+            loss.reservations > 0 || loss.debt > 0 || loss.credits > 0 || !loss.change.is_forceable()
+        };
         losses.into_values().filter(is_reported).collect()
     }
 
@@ -138,6 +142,7 @@ impl Book {
                 loss.reservations.increase(limit_sums.reservations);
                 loss.held.increase(limit_sums.held);
                 loss.debt.increase(if by_sums { self.derived.debts.sum_for_limit(tag).debt } else { 0 });
+                loss.credits.increase(self.sum_credits(tag));
             }
         }
         if by_sums {
@@ -148,6 +153,18 @@ impl Book {
                 loss.debt.increase(self.debt_at(row, self.header.clock_ms));
             }
         }
+    }
+
+    /// The unused lasting credits of the lineages with this tag. Only some are read, so that the work is bounded.
+    fn sum_credits(&self, tag: u32) -> u128 {
+        let row_indexes =
+            self.derived.credited.range((tag, 0)..=(tag, u32::MAX)).map(|(_, row_index)| *row_index);
+        row_indexes
+            .filter(|row_index| self.lineages.get(*row_index).unused_credits() > 0)
+            .take(CREDITED_READ_MAX)
+            .filter_map(|row_index| self.project_row(row_index, self.header.clock_ms).ok())
+            .map(|(lineage, _)| lineage.unused_credits())
+            .exact_sum()
     }
 }
 
@@ -164,7 +181,7 @@ fn find_loss_mut<'a>(key: &LineageId, plan: &Plan, losses: &'a mut Losses) -> Op
 }
 
 fn new_loss(limit: &LimitId, unit: Unit, change: LossyChange) -> LimitLoss {
-    LimitLoss { limit: limit.clone(), unit, change, reservations: 0, held: 0, debt: 0 }
+    LimitLoss { limit: limit.clone(), unit, change, reservations: 0, held: 0, debt: 0, credits: 0 }
 }
 
 fn new_unit_change_loss(limit: &Limit, unit: Unit) -> LimitLoss {

@@ -33,13 +33,19 @@ impl Book {
         match change {
             None => {}
             Some(BalanceChange::Adjustment(what)) => {
+                what.check_limit(limit)?;
                 lineage.adjust(AdjustmentId(0), &what, held_before, &self.header, &mut sink)?;
             }
             Some(BalanceChange::Amount(amount)) => {
                 limit.check_amount(amount).map_err(|problem| invalid("amount", problem))?;
                 let terms =
                     self.generations.terms_at(&subject, self.header.generation).ok_or_else(missing)?;
-                let update = TermsUpdate::Terms(Some(Terms { rule: limit.with_override(amount), ..terms }));
+                let record = self.plan().zip(subject.tenant.as_ref()).and_then(|(active, tenant)| {
+                    let set = self.generations.record_at(tenant, self.header.generation);
+                    active.plan.record_for(tenant, set.map(Arc::as_ref))
+                });
+                let rule = limit.with_override(amount).for_tenant(record);
+                let update = TermsUpdate::Terms(Some(Terms { rule, ..terms }));
                 let change = Change { generation: self.header.generation.plus(1), at_ms: now_ms, update };
                 lineage.apply_change(&change, &self.header, &self.calendars, &mut sink)?;
                 held_before.increase(sink.held_in_running_epoch(&lineage));

@@ -288,6 +288,7 @@ impl Book {
             ratio_ppm: limit_amount.map_or(0, |_| ratio(lineage, 0).map_or(FULL_PPM, ratio_to_ppm)),
             tier: if limit_amount.is_some() { tier } else { Tier::Normal },
             debt: saturate(lineage.debt),
+            lasting: saturate(lineage.shown_credits()),
             suspended: lineage.debt > 0,
             frozen,
             closed: frozen && key.tenant.as_ref().is_some_and(|tenant| self.find_close(tenant).is_some()),

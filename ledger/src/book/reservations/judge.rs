@@ -118,7 +118,7 @@ fn gives_less_later(lineage: &Lineage) -> bool {
         }
         _ => None,
     };
-    later.is_some_and(|most| lineage.current.columns.available > most)
+    later.is_some_and(|most| lineage.current.columns.available.minus(lineage.available_credits()) > most)
         || lineage.next_boost_end_ms().is_some()
 }
 
@@ -244,7 +244,7 @@ pub(crate) fn max_single_amount(lineage: &Lineage) -> u128 {
         _ => 0,
     };
     // Operators' grants count while their epoch runs.
-    limit.plus(carry_over).max(lineage.allowance().unwrap_or(0))
+    limit.plus(carry_over).plus(lineage.available_credits()).max(lineage.allowance().unwrap_or(0))
 }
 
 /// When the limit resets, and the first instant at which the amount fits if nothing else happens.
@@ -307,8 +307,11 @@ fn find_time_when_total_fits(lineage: &Lineage, amount: u128, calendars: &Calend
     let carry_over = u128::from(*carry_over);
     let end_ms = lineage.epoch_end_ms?;
     let debt = if *carry_debt { lineage.debt } else { 0 };
-    let available = lineage.current.columns.available;
-    let rolls = count_rolls_until_available(debt, available, limit, carry_over, amount);
+    // Each epoch has the lasting credits besides its allowance.
+    let lasting = lineage.available_credits();
+    let available = lineage.current.columns.available.minus(lasting);
+    let rolls =
+        count_rolls_until_available(debt, available, limit, carry_over, amount.saturating_sub(lasting));
     let at_ms = rolls.and_then(|rolls| calendars.later_end_ms(calendar, end_ms, rolls.minus(1)));
     let Some(boost_end_ms) = lineage.next_boost_end_ms().filter(|end| at_ms.is_none_or(|at| *end <= at))
     else {

@@ -213,6 +213,14 @@ impl Book {
             self.link_label_values(row_index, &Arc::clone(&row.key));
         }
         self.lineages.set_tag(row_index, tag);
+        self.index_credits(row_index);
+    }
+
+    /// Call it when a lineage may have got its first lasting credits.
+    pub(crate) fn index_credits(&mut self, row_index: u32) {
+        if self.lineages.get(row_index).credits.is_some() {
+            self.derived.credited.insert((self.lineages.tag(row_index), row_index));
+        }
     }
 
     /// Removes a lineage from the indexes. Its row must still exist.
@@ -220,6 +228,7 @@ impl Book {
         let row = self.lineages.get(row_index);
         self.derived.seen.cancel(row.seen_generation, row_index, row_index);
         self.derived.remove_lineage(&row.key, row_index);
+        self.derived.credited.remove(&(self.lineages.tag(row_index), row_index));
         self.derived.sums.remove_lineage(&row.key, self.lineages.tag(row_index));
         if row.key.has_labels() {
             self.unlink_label_values(row_index, &Arc::clone(&row.key));

@@ -90,6 +90,8 @@ pub(crate) struct DerivedState {
     /// (hash of limit and subject, row index) of the lineages that are keyed by route, model, region or group. With it,
     /// a subject's lineages of a limit are found without a search through all lineages.
     split: BTreeSet<(u64, u32)>,
+    /// (tag of the limit, row index) of the lineages that have lasting credits, or have had some.
+    pub(crate) credited: BTreeSet<(u32, u32)>,
     /// Closed accounts by the row index of their lineage and their number.
     closed: BTreeMap<(u32, u32), u32>,
     /// Timers with the same due time are ordered by id for reservations and tombstones, and by row index for lineages.

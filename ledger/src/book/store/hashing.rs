@@ -42,6 +42,9 @@ pub(crate) fn hash_tenant(version: &TenantVersion) -> u128 {
             out.put_text(user.as_str());
             write_overrides(overrides, &mut out);
         }
+        if let Some(anchor) = record.anchor {
+            out.put_u64(anchor.unix_ms());
+        }
     }
     xxh3_128(out.as_slice())
 }

@@ -226,7 +226,7 @@ fn read_tenants(
         match entry.key.parse::<TenantId>() {
             Ok(tenant) => {
                 problems.note_name("tenant", &entry.key);
-                let inner = node.fields(problems, &["tier", "limits", "users", "labels"]);
+                let inner = node.fields(problems, &["tier", "anchor", "limits", "users", "labels"]);
                 let labels = inner
                     .get_since(problems, "labels", LABELS)
                     .map(|node| read_tenant_labels(node, problems, declared_labels));

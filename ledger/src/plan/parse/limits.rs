@@ -99,6 +99,9 @@ fn read_limit(
         stated_wait_max_ms,
         counts,
     };
+    if limit.is_anchored() && scope.level == Level::Global {
+        node.complain(problems, "has starts_on: anchor, which needs a scope with tenant");
+    }
     if limit.is_upstream_limit() {
         check_upstream_limit(&fields, problems, &limit);
     }

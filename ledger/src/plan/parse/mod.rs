@@ -81,7 +81,8 @@ impl TenantRecord {
     /// Reads the document of one tenant's record for use under a plan. It returns all problems at once, in the order of the
     /// lines.
     pub fn parse(document: &str, plan: &Plan) -> Result<TenantRecord, Vec<PlanError>> {
-        read_record(document, plan, &["schema", "tier", "limits", "users"]).map(|(record, _)| record)
+        read_record(document, plan, &["schema", "tier", "anchor", "limits", "users"])
+            .map(|(record, _)| record)
     }
 
     /// As [`TenantRecord::parse`], for a document that may have `labels` too. `None`: it does not have that key.
@@ -89,7 +90,7 @@ impl TenantRecord {
         document: &str,
         plan: &Plan,
     ) -> Result<(TenantRecord, Option<Labels>), Vec<PlanError>> {
-        read_record(document, plan, &["schema", "tier", "limits", "users", "labels"])
+        read_record(document, plan, &["schema", "tier", "anchor", "limits", "users", "labels"])
     }
 }
 

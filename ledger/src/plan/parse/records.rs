@@ -8,6 +8,7 @@ use super::reader::{Fields, PlanNode, Problems};
 use super::scalars::{Quantity, read_name, read_quantity};
 use crate::ids::{LimitId, TierId};
 use crate::plan::{Level, Limit, Override, Overrides, Plan, PlanError, Shape, TenantRecord};
+use crate::rules::ANCHORS;
 
 /// What a document may refer to: the plan's currency, limits and tiers.
 pub(super) struct Declarations<'p> {
@@ -56,7 +57,7 @@ pub(super) fn read_record_document(
     read_record(fields, problems, &plan.to_declarations())
 }
 
-/// Reads the tier, the limits and the users of a record.
+/// Reads the tier, the anchor, the limits and the users of a record.
 pub(super) fn read_record(
     fields: &Fields<'_>,
     problems: &mut Problems,
@@ -68,6 +69,11 @@ pub(super) fn read_record(
     {
         known.check_tier(node, problems, &tier);
         record.tier = Some(tier);
+    }
+    if let Some(node) = fields.get_since(problems, "anchor", ANCHORS)
+        && let Some((text, _)) = node.scalar(problems, "a time in UTC, such as 2027-01-31T09:30:00Z")
+    {
+        record.anchor = text.parse().map_err(|problem: &str| node.complain(problems, problem)).ok();
     }
     if let Some(node) = fields.get("limits") {
         record.overrides = read_overrides(node, problems, known, false);

@@ -11,6 +11,7 @@ use super::scalars::{
 use crate::exact::Exact;
 use crate::limits::DURATION_MS_MAX;
 use crate::plan::{Calendar, Period, Rule, Shape};
+use crate::rules::{ANCHORS, Need};
 use crate::unit::Unit;
 
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
@@ -197,6 +198,20 @@ fn read_every(
     problems: &mut Problems,
 ) -> Option<Period> {
     let (text, _) = node.scalar(problems, "a period such as month, day, 30d or 60s")?;
+    if let Some(start) = starts_on
+        .filter(|start| start.scalar(&mut Problems::default(), "").is_some_and(|(text, _)| text == "anchor"))
+    {
+        problems.needs.add(Need { rules_version: ANCHORS, what: "starts_on: anchor".into() });
+        let months = match text {
+            "month" => 1,
+            "year" => 12,
+            _ => {
+                start.complain(problems, "is anchor, which needs every: month or every: year");
+                return None;
+            }
+        };
+        return Some(Period::Anchored { months, anchor_ms: 0 });
+    }
     let period = match text {
         "hour" => Period::Hour,
         "day" => Period::Day,
@@ -279,6 +294,10 @@ fn read_zone(
             problems,
             format!("is {:?}; a time zone is written like UTC or Asia/Shanghai", shorten(text)),
         );
+        return None;
+    }
+    if period.is_some_and(Period::is_anchored) {
+        node.complain(problems, "does not apply with starts_on: anchor, whose periods are in UTC");
         return None;
     }
     if period.is_some_and(|period| !period.wants_bounds()) {

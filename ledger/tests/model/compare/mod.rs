@@ -149,7 +149,14 @@ fn booked_of(receipt: &AdjustmentReceipt) -> Booked {
     let figures = |standing: &Standing| {
         let used = receipt.epoch_start_ms.map(|_| i128::from(standing.used));
         let (limit, remaining) = (standing.limit_amount.map(i128::from), standing.remaining.map(i128::from));
-        (limit, remaining, i128::from(standing.held), used, i128::from(standing.debt))
+        (
+            limit,
+            remaining,
+            i128::from(standing.held),
+            used,
+            i128::from(standing.debt),
+            i128::from(standing.lasting),
+        )
     };
     Booked {
         generation: receipt.generation,
@@ -219,7 +226,7 @@ fn same_refusal(refusal: &Refusal, verdict: &Verdict) -> bool {
         (Refusal::Destructive { losses }, Verdict::Destructive(wanted)) => {
             let shown = losses.iter().map(|loss| {
                 let (held, debt) = (loss.held as i128, loss.debt as i128);
-                (loss.limit.clone(), loss.change, loss.reservations, held, debt)
+                (loss.limit.clone(), loss.change, loss.reservations, held, debt, loss.credits as i128)
             });
             shown.eq(wanted.iter().cloned())
         }

@@ -101,6 +101,7 @@ fn shown(quota: &QuotaLine, balance: &Balance) -> QuotaFigures {
         i128::from(quota.held),
         is_period.then_some(i128::from(quota.used)),
         i128::from(quota.debt),
+        i128::from(quota.lasting),
     );
     let epoch = |instant_ms: Option<u64>| instant_ms.filter(|_| is_period);
     (figures, epoch(quota.epoch_start_ms), epoch(quota.reset_at_ms))

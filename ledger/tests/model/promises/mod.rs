@@ -1,5 +1,6 @@
 //! Checks promises on the model itself.
 
 mod equation;
+mod refunds;
 mod undoing;
 mod windows;

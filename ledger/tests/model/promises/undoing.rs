@@ -67,7 +67,7 @@ fn count_late_returns(facts: &[(u64, Fact)], first: usize, epoch_start: u64) -> 
         Fact::End(id, used, _) => find_old_hold(id)?.checked_sub(*used),
         Fact::Lower(id, freed) => find_old_hold(id).and(Some(*freed)),
         Fact::Correct(id, said, used, _) => find_old_hold(id).and(said.checked_sub(*used)),
-        Fact::Reverse(epoch, amount) if *epoch < epoch_start => Some(*amount),
+        Fact::Reverse(epoch, amount, _) if *epoch < epoch_start => Some(*amount),
         _ => None,
     });
     returned.map(i128::from).sum()
@@ -112,6 +112,10 @@ fn check_lineage(facts: &[(u64, Fact)]) -> Result<bool, String> {
 impl Model {
     pub fn check_undos(&mut self) -> Result<(), String> {
         for key in self.keys() {
+            // Under a lower limit, usage takes lasting credits, and an undo does not return them. `refunds.rs` checks these.
+            if self.facts(&key).iter().any(|(_, fact)| matches!(fact, Fact::Lasting(_))) {
+                continue;
+            }
             let has_undo = check_lineage(&self.facts(&key)).map_err(|text| format!("{key}: {text}"))?;
             self.meet([("lowering undone", has_undo)]);
         }

@@ -39,7 +39,7 @@ pub fn check_lineage(facts: &[(u64, Fact)]) -> Result<(), String> {
             }
             // An operator's grant counts like an amount that came back.
             Fact::Capacity(amount) => moves.push((*when, -*amount.max(&0))),
-            Fact::Usage(..) | Fact::Reverse(..) => {}
+            Fact::Usage(..) | Fact::Reverse(..) | Fact::Lasting(_) => {}
             Fact::Boost(id, amount, until) => boosts.push((*id, *when, *until, i128::from(*amount))),
             Fact::EndBoost(id) => {
                 for boost in boosts.iter_mut().filter(|(known, ..)| known == id) {

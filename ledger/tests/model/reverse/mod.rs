@@ -93,7 +93,7 @@ impl Model {
             let balance = self.balance(&key, self.clock_ms);
             let is_over = balance.epoch.is_some_and(|(start, _)| start != epoch);
             self.meet([("reversal: debt after the epoch", is_over && back > 0 && balance.debt > 0)]);
-            self.log.push((self.clock_ms, Happening::Leg(key, Fact::Reverse(epoch, back))));
+            self.log.push((self.clock_ms, Happening::Leg(key, Fact::Reverse(epoch, back, known.id))));
         }
         let part = Part { id: *id, asked: *amounts, returned, left };
         self.reversals.push((known.id, part));

@@ -3,6 +3,7 @@
 mod labelled;
 mod priced;
 mod rates;
+mod subscriptions;
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{
     ActorName, CredentialId, IdempotencyKey, ModelName, OperationId, RegionName, RouteName, TenantId, UserId,
 };
-use holdfast_ledger::plan::{Level, Override, Plan, TenantRecord};
+use holdfast_ledger::plan::{Level, Limit, Override, Plan, TenantRecord};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
 use holdfast_ledger::traffic::{AnsweredKey, AnsweredSums, RefusedKey, ReportTraffic};
 use holdfast_ledger::usage::reversal::Reverse;
@@ -54,6 +55,7 @@ enum Variety {
     Plain,
     Labels,
     Rates,
+    Subscriptions,
 }
 
 /// One command with its time stamp.
@@ -279,7 +281,13 @@ impl Script {
         Script::write(seed, Variety::Rates)
     }
 
+    /// The same with anchors and lasting credits.
+    pub fn with_subscriptions(seed: u64) -> Script {
+        Script::write(seed, Variety::Subscriptions)
+    }
+
     fn write(seed: u64, variety: Variety) -> Script {
+        let has_subscriptions = variety == Variety::Subscriptions;
         let has_labels = variety == Variety::Labels;
         let has_rates = variety == Variety::Rates;
         let mut random = ChaCha8Rng::seed_from_u64(seed);
@@ -291,12 +299,17 @@ impl Script {
         } else {
             "name: r0, settle_unknown_after: never,"
         };
-        let has_prices = seed % 3 == 2;
+        let has_prices = seed % 3 == 2 && !has_subscriptions;
         let document = if has_prices { priced::document } else { plans::document };
         let document = |variant| {
             let text = document(shape, variant, scale).replace("name: r0,", ends);
             let text = if has_labels { labelled::add_to(&text, shape, variant, scale) } else { text };
             let text = if has_rates { rates::add_to(&text, shape, variant, scale) } else { text };
+            let text = if has_subscriptions {
+                subscriptions::replace_limits(&text, shape, variant, scale)
+            } else {
+                text
+            };
             if (seed + u64::from(variant)).is_multiple_of(2) { with_notify(&text) } else { text }
         };
         let documents = (0..VARIANTS).map(document).collect();
@@ -307,6 +320,8 @@ impl Script {
             scale,
             has_prices,
             has_labels,
+            has_subscriptions,
+            has_months: has_subscriptions && subscriptions::has_months(shape),
             amount_set: None,
             raised: None,
             now: BEGIN_MS,
@@ -411,7 +426,10 @@ impl Script {
             Act::SetTenant { tenant, number } => {
                 let plan = plan?;
                 let text = record(self.shape, plan, *tenant, *number, self.scale);
+                let anchor = subscriptions::anchor(*tenant, *number)
+                    .filter(|_| plan.limits.iter().any(Limit::is_anchored));
                 let read = |text: String| {
+                    let text = anchor.iter().fold(text, |text, anchor| format!("{text}anchor: {anchor}\n"));
                     let record = TenantRecord::parse(&text, plan);
                     Arc::new(record.unwrap_or_else(|problems| panic!("{problems:#?} in\n{text}")))
                 };
@@ -526,6 +544,8 @@ struct Writer {
     /// Whether the plans are those of [`priced`]. Most requests then name money and a model.
     has_prices: bool,
     has_labels: bool,
+    has_subscriptions: bool,
+    has_months: bool,
     /// The last step that set an amount for some values.
     amount_set: Option<Act>,
     /// A reserve that comes again, since the cap that refused it was raised.
@@ -597,6 +617,9 @@ impl Writer {
         if self.has_labels && self.random.random_ratio(1, 20) {
             return self.random.random_range(20_000..90_000);
         }
+        if self.has_months && self.random.random_ratio(1, 12) {
+            return self.random.random_range(1..40) * 86_400_000;
+        }
         match self.random.random_range(0..100) {
             0..45 => 0,
             45..70 => self.random.random_range(1..50),
@@ -614,7 +637,7 @@ impl Writer {
         if !self.model.frozen.is_empty() && self.random.random_ratio(1, 12) {
             return self.publish();
         }
-        if let Some(act) = self.decide().or_else(|| self.labelled_act()) {
+        if let Some(act) = self.decide().or_else(|| self.labelled_act()).or_else(|| self.subscription_act()) {
             return act;
         }
         match self.random.random_range(0..100) {

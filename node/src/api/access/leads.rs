@@ -101,6 +101,9 @@ impl PersonCheck<'_> {
         let increase = match what {
             Adjustment::Grant(amount) | Adjustment::Boost { amount, .. } => amount,
             Adjustment::Take(_) | Adjustment::EndBoost { .. } => return self.check_within_tenant(subject, 0),
+            Adjustment::GrantLasting(_) | Adjustment::TakeLasting(_) => {
+                return Err(denied_failure("only an operator can change lasting credits"));
+            }
             _ => return Err(denied_failure("only an operator can change what was used")),
         };
         let current_amount = find_quota(self.book, subject, self.now_ms).and_then(|quota| quota.limit_amount);

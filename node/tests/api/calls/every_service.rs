@@ -278,6 +278,7 @@ async fn tenant_records_are_set_read_and_removed() {
     let (_cluster, channel) = with_plan().await;
     let mut plans = Plans::new(channel);
     let record = v1::TenantRecord {
+        anchor_ms: None,
         tier: Some("standard".into()),
         overrides: vec![v1::LimitOverride {
             limit: "tenant-tokens-month".into(),

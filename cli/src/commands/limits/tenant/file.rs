@@ -177,6 +177,12 @@ fn changes(tenant: &TenantId, before: &TenantRecord, after: &TenantRecord, money
             .map(|record| record.tier.as_ref().map(|tier| (tier.to_string(), tier.as_str().into())));
         changes.push(Change { path: "tier".to_owned(), before, after });
     }
+    // A record without an anchor keeps the earlier one.
+    if after.anchor.is_some() && before.anchor != after.anchor {
+        let [before, after] = [before, after]
+            .map(|record| record.anchor.map(|anchor| (anchor.to_string(), anchor.to_string().into())));
+        changes.push(Change { path: "anchor".to_owned(), before, after });
+    }
     let before = amounts(tenant, before);
     let after = amounts(tenant, after);
     let subjects: BTreeSet<&LineageId> = before.keys().chain(after.keys()).collect();

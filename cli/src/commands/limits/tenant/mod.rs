@@ -12,7 +12,7 @@ use std::iter::once_with;
 use std::ops::Bound;
 
 use holdfast_client::{CallError, Client};
-use holdfast_ledger::plan::{Override, Plan, TenantRecord};
+use holdfast_ledger::plan::{Override, Plan, TenantRecord, UtcTime};
 use holdfast_proto::json;
 use holdfast_proto::{ErrorReason, v1};
 use holdfast_review::{gains, twins};
@@ -33,7 +33,7 @@ use crate::show::{Money, instant, labels_text, name, one_line, override_in, over
 pub enum Command {
     /// Change a tenant's record, replace it, or remove it
     ///
-    /// --tier, --limit and --no-limit change only what they name; --file replaces the whole record. A record that this
+    /// --tier, --anchor, --limit and --no-limit change only what they name; --file replaces the whole record. A record that this
     /// command has set replaces the plan's record of the tenant, also in later plans. `holdfast limit set` changes one amount and
     /// leaves the rest to the plan.
     Set(set::Args),
@@ -347,7 +347,8 @@ pub fn entry_document(entry: &v1::TenantEntry, labels: &[v1::Label]) -> Map<Stri
         record.users.iter().map(|user| (user.user.clone(), overrides_document(&user.overrides))).collect();
     let limits = overrides_document(&record.overrides);
     let labels = json::Labels::of(labels);
-    document! { tenant: entry.tenant, tier: record.tier, limits, users, labels? }
+    let anchor = find_anchor(entry).map(|anchor| anchor.to_string());
+    document! { tenant: entry.tenant, tier: record.tier, anchor?, limits, users, labels? }
 }
 
 /// Values by limit: an amount, an object with amount and burst, or null for unlimited. All keys are limits, so a plain amount
@@ -369,7 +370,15 @@ pub fn entries_text(entries: &[v1::TenantEntry], money: &Money) -> String {
             rows.add([name(&entry.tenant), user, tier, limit, amount]);
         }
     }
-    rows.text()
+    let anchors = entries
+        .iter()
+        .filter_map(find_anchor)
+        .map(|anchor| format!("Billing periods follow the anchor {anchor}.\n"));
+    rows.text() + &anchors.collect::<String>()
+}
+
+fn find_anchor(entry: &v1::TenantEntry) -> Option<UtcTime> {
+    UtcTime::from_unix_ms(entry.record.as_ref()?.anchor_ms?)
 }
 
 /// User, tier, limit and amount of each row; one row if the record sets no amounts.

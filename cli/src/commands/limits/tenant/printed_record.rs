@@ -156,7 +156,8 @@ mod tests {
             };
             let users =
                 ["null", "Zoë \"M\", jr: #1", "limits"].map(|user| (user.parse().unwrap(), overrides()));
-            let mut record = TenantRecord { tier: None, overrides: overrides(), users: users.into() };
+            let mut record =
+                TenantRecord { tier: None, overrides: overrides(), users: users.into(), anchor: None };
             record.tier = random.random_bool(0.5).then(|| "big".parse().unwrap());
             let entry = v1::TenantEntry { tenant: "a b".into(), record: Some((&record).into()) };
             let printed = serde_json::Value::from(entry_document(&entry, &[]));

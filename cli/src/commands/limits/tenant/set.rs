@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use holdfast_client::{CallError, Client};
 use holdfast_ledger::ids::{LimitId, TierId};
-use holdfast_ledger::plan::{Override, TenantRecord};
+use holdfast_ledger::plan::{Override, TenantRecord, UtcTime};
+use holdfast_proto::convert::tenants::decode_anchor;
 use holdfast_proto::json;
 use holdfast_proto::{ErrorReason, v1};
 use holdfast_review::{gains, twins};
@@ -21,17 +22,21 @@ use crate::settings::Settings;
 /// Options of `tenant set`.
 #[derive(Debug, clap::Args)]
 #[group(skip)]
-#[command(group = clap::ArgGroup::new("content").required(true).multiple(true).args(["file", "tier", "limits", "no_limits", "remove"]))]
+#[command(group = clap::ArgGroup::new("content").required(true).multiple(true).args(["file", "tier", "anchor", "limits", "no_limits", "remove"]))]
 pub struct Args {
     /// The tenant
     tenant: String,
     /// Replace the whole record with this document (schema tenantRecord.v1, or what `tenant get --json` prints), and show what
     /// this changes and drops. If the document has `labels`, they replace those that commands have set
-    #[arg(long, conflicts_with_all = ["tier", "limits", "no_limits", "remove"])]
+    #[arg(long, conflicts_with_all = ["tier", "anchor", "limits", "no_limits", "remove"])]
     file: Option<PathBuf>,
     /// The tenant's tier
     #[arg(long)]
     tier: Option<TierId>,
+    /// Where the tenant's billing periods begin, for limits with `starts_on: anchor`; for example 2027-01-31T09:30:00Z. Only
+    /// --remove removes it
+    #[arg(long, value_name = "INSTANT", value_parser = parse_anchor)]
+    anchor: Option<UtcTime>,
     /// Override the amount of a limit for this tenant, for example tenant-qps=20, tenant-qps=unlimited or
     /// tenant-money-month="150 EUR"; may be repeated
     #[arg(long = "limit", value_name = "LIMIT=AMOUNT", value_parser = parse::limit_amount)]
@@ -41,7 +46,7 @@ pub struct Args {
     #[arg(long = "no-limit", value_name = "LIMIT")]
     no_limits: Vec<LimitId>,
     /// Remove the record. The plan's own record or defaults for the tenant then apply again
-    #[arg(long, conflicts_with_all = ["tier", "limits", "no_limits"])]
+    #[arg(long, conflicts_with_all = ["tier", "anchor", "limits", "no_limits"])]
     remove: bool,
     /// Refuse unless this generation is active
     #[arg(long, value_name = "N")]
@@ -50,6 +55,10 @@ pub struct Args {
 
 /// The amount of an override as it was typed; `None`: unlimited.
 type OverrideArgument = Option<Amount>;
+
+fn parse_anchor(text: &str) -> Result<UtcTime, String> {
+    decode_anchor(parse::instant_ms(text)?).map_err(|error| error.to_string())
+}
 
 /// Replaces the whole record if a file is given. Otherwise changes only what the options name.
 pub async fn run(settings: &Settings, client: &Client, args: Args) -> Outcome {
@@ -124,6 +133,11 @@ async fn change(settings: &Settings, client: &Client, args: &Args) -> Outcome {
         kept.overrides.retain(|limit, _| !named_limits.contains(limit));
         warnings.extend(holdfast_review::effects::warn_of_tier(client, &plan, &args.tenant, &kept).await);
     }
+    if args.anchor.is_some()
+        && let Some(plan) = money.plan()
+    {
+        warnings.extend(holdfast_review::effects::warn_of_anchor(plan, &record));
+    }
     warnings::show(settings, document, &warnings, || {
         let what = format!("the record of {}", args.tenant);
         let hidden = if answer.changed { hidden_text(&args.tenant, &money) } else { String::new() };
@@ -158,6 +172,7 @@ impl Args {
         if let Some(tier) = &self.tier {
             record.tier = Some(tier.clone());
         }
+        record.anchor = self.anchor.or(record.anchor);
         record.overrides.retain(|limit, _| !self.no_limits.contains(limit));
         record.overrides.extend(limits.iter().cloned());
     }

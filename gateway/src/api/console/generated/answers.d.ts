@@ -42,6 +42,7 @@ export type Adjustment = {
   tenant: string | null;
   unit: UnitName;
   user: string | null;
+  warning?: string;
   what: AdjustmentKind;
 };
 
@@ -51,6 +52,7 @@ export type AdjustmentKind = {
   correct?: Count;
   end_boost?: string;
   grant?: Count;
+  lasting?: boolean;
   set_used?: Count;
   take?: Count;
   until?: Instant;
@@ -87,6 +89,7 @@ export type Balance = {
   id: string;
   labels?: Labels;
   lane: LaneName;
+  lasting?: Count;
   level: LevelName;
   limit: Count | null;
   model?: string;
@@ -483,6 +486,7 @@ export type Limit = {
   id: string;
   labels?: Labels;
   lane: LaneName;
+  lasting?: Count;
   level: LevelName;
   limit: Count | null;
   model?: string;
@@ -506,6 +510,7 @@ export type LimitAmount = {
 };
 
 export type LimitLoss = {
+  credits?: Count;
   debt?: Count;
   held?: Count;
   limit: string;
@@ -695,6 +700,7 @@ export type PlanLabel = {
 };
 
 export type PlanLimit = {
+  anchored: boolean;
   counts_more: boolean;
   id: string;
   labels: Array<string>;
@@ -702,6 +708,7 @@ export type PlanLimit = {
   level: string;
   resets: boolean;
   scope: string;
+  takes_credits: boolean;
   total: boolean;
   unit: UnitName;
 };
@@ -774,6 +781,7 @@ export type RecentErrors = {
 };
 
 export type Record = {
+  anchor?: Instant;
   limits: Overrides;
   tier: string | null;
   users: { [name: string]: Overrides };
@@ -982,6 +990,7 @@ export type Standing = {
 export type Standing2 = {
   debt: Count;
   held: Count;
+  lasting?: Count;
   limit: Count | null;
   remaining: Count | null;
   used: Count;

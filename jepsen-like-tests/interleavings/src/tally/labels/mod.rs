@@ -16,7 +16,7 @@ pub(super) use values::{Value, ValuesVerdict, find_too_many_refusal};
 
 use super::news::EventContent;
 use super::{Tally, refusal};
-use crate::facts::{Limit, Override, Rule};
+use crate::facts::{ANCHOR, Every, Limit, Override, Rule};
 use crate::found::Kind;
 use crate::labelled::TIERS;
 use crate::plans::TENANTS;
@@ -126,7 +126,15 @@ impl Tally {
         let set =
             narrowest.filter(|set| record_override.is_none() || beats_record(set)).map(|set| set.amount);
         // The precedence is: the command's amount, the tenant's record, the tenant's tier, and the limit's own rule.
-        Some(plan.limit(limit)?.rule_with(set.or(record_override).or(tier_override)))
+        let mut rule = plan.limit(limit)?.rule_with(set.or(record_override).or(tier_override));
+        if let Rule::Period { every: Every::Month(offset_ms), .. }
+        | Rule::Unlimited { every: Some(Every::Month(offset_ms)) } = &mut rule
+            && let Some((_, Override::Amount(anchor_ms, _))) =
+                self.records[tenant?].iter().flatten().find(|(id, _)| *id == ANCHOR)
+        {
+            *offset_ms = *anchor_ms;
+        }
+        Some(rule)
     }
 
     pub(super) fn on_set_amount(&mut self, set: &SetAmount, answer: &Answer) {

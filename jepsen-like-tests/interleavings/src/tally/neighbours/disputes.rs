@@ -104,7 +104,7 @@ impl Tally {
             leg.spent += amount;
             leg.unbooked -= amount;
             if let Some(balance) = self.lineages.balance(leg.lineage_index) {
-                balance.correct(leg.stretch, 0, *amount);
+                balance.correct(leg.stretch, 0, *amount, u64::MAX);
             }
         }
     }

@@ -124,7 +124,13 @@ impl Tally {
             let refund = still_booked.saturating_sub(part.left.get(leg.unit).unwrap_or(0));
             leg.reversed += refund;
             if let Some(command_leg) = command_leg {
-                self.lineages.reverse(leg.lineage_index, command_leg.epoch_start_ms, refund, clock_ms);
+                self.lineages.reverse(
+                    leg.lineage_index,
+                    command_leg.epoch_start_ms,
+                    refund,
+                    booking.ended_at_ms,
+                    clock_ms,
+                );
             }
         }
     }

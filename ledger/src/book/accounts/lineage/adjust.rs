@@ -8,6 +8,7 @@ use crate::answer::Refusal;
 use crate::apply::invalid;
 use crate::book::accounts::lineage::LineageOutput;
 use crate::book::accounts::lineage::credit::Source;
+use crate::book::accounts::lineage::lasting::LATEST_MS;
 use crate::exact::Exact;
 use crate::ids::AdjustmentId;
 use crate::limits::{BOOST_MS_MAX, BOOSTS_PER_LINEAGE_MAX};
@@ -29,7 +30,14 @@ impl Lineage {
         self.check_adjustment(what)?;
         let gave = self.comparable_allowance();
         let used = self.used();
+        if !what.changes_usage() {
+            self.end_phase(header.clock_ms);
+        }
         match *what {
+            Adjustment::GrantLasting(amount) => {
+                self.grant_credits(amount.into(), held_before, header.clock_ms, sink)
+            }
+            Adjustment::TakeLasting(amount) => self.take_credits(amount.into()),
             Adjustment::Grant(amount) => self.grant_more(u128::from(amount), sink),
             Adjustment::Take(amount) => self.lower_allowance(u128::from(amount))?,
             Adjustment::Charge(amount) => self.charge(u128::from(amount), sink),
@@ -73,13 +81,14 @@ impl Lineage {
             limit_amount: limit_amount.map(saturate),
             remaining: limit_amount.map(|_| saturate(self.current.columns.available)),
             debt: saturate(self.debt),
+            lasting: saturate(self.shown_credits()),
         }
     }
 
     fn check_adjustment(&self, what: &Adjustment) -> Result<(), Refusal> {
         let (field, amount) = match *what {
-            Adjustment::Grant(amount) => ("grant", amount),
-            Adjustment::Take(amount) => ("take", amount),
+            Adjustment::Grant(amount) | Adjustment::GrantLasting(amount) => ("grant", amount),
+            Adjustment::Take(amount) | Adjustment::TakeLasting(amount) => ("take", amount),
             Adjustment::Charge(amount) => ("charge", amount),
             Adjustment::Correct(amount) => ("correct", amount),
             Adjustment::Boost { amount, .. } => ("boost", amount),
@@ -90,8 +99,7 @@ impl Lineage {
         if amount == 0 {
             return Err(invalid(field, "must be at least 1"));
         }
-        let of_usage =
-            matches!(what, Adjustment::Charge(_) | Adjustment::Correct(_) | Adjustment::SetUsed(_));
+        let of_usage = what.changes_usage();
         if of_usage && self.unit == Unit::Slots {
             return Err(invalid(field, "slots are held and never used up"));
         }
@@ -100,7 +108,7 @@ impl Lineage {
         if of_total && self.kind == LimitKind::Bucket {
             return Err(invalid(field, "a bucket has no total usage: use charge or grant"));
         }
-        if !of_usage && field != "end_boost" && self.is_unlimited() {
+        if !of_usage && !what.is_lasting() && field != "end_boost" && self.is_unlimited() {
             return Err(invalid(field, "the limit is unlimited for this subject"));
         }
         Ok(())
@@ -117,7 +125,7 @@ impl Lineage {
     /// Lowers the allowance by the whole amount and forfeits what is available beyond it.
     fn lower_allowance(&mut self, amount: u128) -> Result<(), Refusal> {
         // A bucket has no allowance. It only loses what is available now.
-        let Some(allowance) = self.allowance() else {
+        let Some(allowance) = self.plain_allowance() else {
             let columns = &mut self.current.columns;
             let taken = amount.min(columns.available);
             columns.available.decrease(taken);
@@ -144,7 +152,7 @@ impl Lineage {
                 format!("is more than what was used in this period, which is {used} {}", self.unit),
             ));
         }
-        self.refund(amount, sink);
+        self.refund(amount, LATEST_MS, sink);
         Ok(())
     }
 

@@ -5,6 +5,7 @@
 //! accounts.
 
 use crate::book::accounts::lineage::credit::Source;
+use crate::book::accounts::lineage::lasting::LATEST_MS;
 use crate::book::accounts::lineage::{LineageOutput, take};
 use crate::event::EventKind;
 use crate::exact::Exact;
@@ -99,9 +100,12 @@ impl Lineage {
         let same_epoch = self.is_in_running_epoch(closed.number);
         if same_epoch {
             self.past_used.increase((spent as i128).minus(held as i128));
+            if let Some(credits) = &mut self.credits {
+                credits.held_before.decrease(held);
+            }
         }
         if spent <= held {
-            self.credit_closed(closed, held.minus(spent), sink);
+            self.credit_closed(closed, held.minus(spent), LATEST_MS, sink);
             return;
         }
         self.book_overrun_on_closed(closed, spent.minus(held), Some(reservation), sink);
@@ -133,15 +137,11 @@ impl Lineage {
         &mut self,
         before: u64,
         actual: u64,
-        reservation: ReservationId,
+        (reservation, booked_at_ms): (ReservationId, u64),
         sink: &mut LineageOutput,
     ) {
         match before.checked_sub(actual) {
-            Some(too_much) => {
-                let too_much = u128::from(too_much);
-                self.current.columns.corrected.increase(too_much);
-                self.credit(too_much, Source::Refund, sink);
-            }
+            Some(too_much) => self.refund(too_much.into(), booked_at_ms, sink),
             None => self.settle_current(0, actual.minus(before), reservation, sink),
         }
     }
@@ -152,17 +152,19 @@ impl Lineage {
         closed: &mut Account,
         before: u64,
         actual: u64,
-        reservation: ReservationId,
+        (reservation, booked_at_ms): (ReservationId, u64),
         sink: &mut LineageOutput,
     ) {
         match before.checked_sub(actual) {
             Some(too_much) => {
                 let too_much = u128::from(too_much);
+                let paid_before = self.paid_usage();
                 closed.columns.corrected.increase(too_much);
                 if self.is_in_running_epoch(closed.number) {
                     self.past_used.decrease(too_much as i128);
                 }
-                self.credit_closed(closed, too_much, sink);
+                self.credit_closed(closed, too_much, booked_at_ms, sink);
+                self.return_credits(paid_before, booked_at_ms);
             }
             None => self.settle_closed(closed, 0, actual.minus(before), reservation, sink),
         }

@@ -12,7 +12,7 @@ use crate::book::accounts::lineage::{LineageOutput, Terms};
 use crate::book::plans::calendars::{Calendars, MissingEpochBounds};
 use crate::exact::Exact;
 use crate::labels::LineageId;
-use crate::plan::{Period, Rule};
+use crate::plan::{Calendar, Period, Rule};
 use crate::record::{Account, Columns, Header, LimitKind, Lineage};
 use crate::rules::{FULL_BUCKETS, SHORTFALLS};
 use crate::unit::{Unit, saturate};
@@ -81,6 +81,7 @@ impl Lineage {
             operated: None,
             shortfall: None,
             in_shards: 0,
+            credits: None,
         };
         lineage.start(terms.rule, at_ms, calendars, sink)?;
         Ok(lineage)
@@ -94,7 +95,7 @@ impl Lineage {
         calendars: &Calendars,
         sink: &mut LineageOutput,
     ) -> Result<(), MissingEpochBounds> {
-        let (start_ms, end_ms) = match rule_calendar(&rule) {
+        let (start_ms, end_ms) = match rule.calendar() {
             Some(calendar) => {
                 let from_ms = calendars.first_known_ms(calendar, at_ms)?;
                 let (start, end) = calendars.epoch_at(calendar, from_ms)?;
@@ -104,7 +105,7 @@ impl Lineage {
         };
         self.rule = Some(rule);
         self.refill_remainder = 0;
-        self.begin_epoch(0, start_ms, end_ms);
+        self.begin_epoch(0, 0, start_ms, end_ms);
         self.grant(sink);
         Ok(())
     }
@@ -116,7 +117,7 @@ impl Lineage {
             Some(Rule::Unlimited { .. }) => self.debt,
             _ => match self.bucket() {
                 Some(bucket) => u128::from(bucket.burst),
-                None => self.limit().unwrap_or(0),
+                None => self.limit().unwrap_or(0).plus(self.credits_amount()),
             },
         };
         self.credit(amount, Source::Grant, sink);
@@ -138,6 +139,7 @@ impl Lineage {
         if rule == self.rule.as_ref() {
             return Ok(());
         }
+        self.end_phase(change.at_ms);
         let shortfall = self.take_shortfall();
         // The limit is withdrawn, and all that was available is forfeited.
         let Some(terms) = terms else {
@@ -147,6 +149,9 @@ impl Lineage {
             return Ok(());
         };
         let runs_on = self.kind == terms.kind && self.keeps_epoch_under(&terms.rule, change.at_ms);
+        if !runs_on {
+            self.end_epoch_of_credits(change.at_ms);
+        }
         self.kind = terms.kind;
         // If the epoch continues, its usage still counts under the new rule. Otherwise a new epoch begins, and nothing
         // is carried over.
@@ -159,6 +164,13 @@ impl Lineage {
             let rule_before = self.rule.clone();
             let missing_before = self.count_missing();
             self.open_successor_account(terms.rule.clone(), change, keeps_full, shortfall.amount, sink);
+            let calendar_before = rule_before.as_ref().and_then(Rule::calendar).map(Arc::as_ref);
+            if let Some(calendar) =
+                terms.rule.calendar().filter(|after| moves_running_end(calendar_before, after))
+            {
+                self.epoch_end_ms =
+                    calendars.end_after(calendar, calendars.first_known_ms(calendar, change.at_ms)?)?;
+            }
             // A boost may end soon, so its rate does not count.
             if keeps_shortfall && let Some(Rule::Bucket { amount, per_ms, burst }) = rule_before {
                 self.carry_shortfall(shortfall, missing_before, Bucket { amount, per_ms, burst });
@@ -178,7 +190,7 @@ impl Lineage {
             (LimitKind::Bucket, _) => self.rule.is_some(),
             (_, Some(end_ms)) => at_ms < end_ms,
             // A lifetime has no end to wait for, so another period begins at once.
-            (_, None) => rule_calendar(rule).is_none_or(|calendar| calendar.period == Period::Lifetime),
+            (_, None) => rule.calendar().is_none_or(|calendar| calendar.period == Period::Lifetime),
         }
     }
 
@@ -233,10 +245,8 @@ fn rescale(parts: u64, of: u64, to: u64) -> u64 {
     saturate(u128::from(parts).times(u128::from(to)).divided_by(u128::from(of.max(1))))
 }
 
-fn rule_calendar(rule: &Rule) -> Option<&Arc<crate::plan::Calendar>> {
-    match rule {
-        Rule::Period { calendar, .. } => Some(calendar),
-        Rule::Unlimited { calendar } => calendar.as_ref(),
-        Rule::Bucket { .. } | Rule::Concurrency { .. } => None,
-    }
+/// Whether a new calendar moves the end of the running epoch. Otherwise it begins only at that end.
+pub(crate) fn moves_running_end(before: Option<&Calendar>, after: &Calendar) -> bool {
+    let was_anchored = before.is_some_and(|before| before.period.is_anchored());
+    after.period.is_anchored() || (was_anchored && after.period != Period::Lifetime)
 }

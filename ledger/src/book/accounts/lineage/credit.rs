@@ -47,17 +47,26 @@ impl Lineage {
     }
 
     /// Lowers the usage of the running epoch, and credits the amount.
-    pub(crate) fn refund(&mut self, amount: u128, sink: &mut LineageOutput) {
+    pub(crate) fn refund(&mut self, amount: u128, booked_at_ms: u64, sink: &mut LineageOutput) {
+        let paid_before = self.paid_usage();
         self.current.columns.corrected.increase(amount);
         self.credit(amount, Source::Refund, sink);
+        self.return_credits(paid_before, booked_at_ms);
     }
 
     /// Credits usage of an epoch that has ended. Its account may be archived, and its statement is final. So the amount only repays
-    /// debt, as in [`Lineage::credit_closed`], and that counts in the sum of the archived accounts.
-    pub(crate) fn refund_after_epoch(&mut self, amount: u128, sink: &mut LineageOutput) {
+    /// debt and returns lasting credits, as in [`Lineage::credit_closed`]. The repaid debt counts in the sum of the archived accounts.
+    pub(crate) fn refund_after_epoch(
+        &mut self,
+        epoch_start_ms: u64,
+        amount: u128,
+        booked_at_ms: u64,
+        sink: &mut LineageOutput,
+    ) {
         let repaid = amount.min(self.debt);
         self.archived_debt.decrease(repaid as i128);
         self.lower_debt(repaid, sink);
+        self.return_earlier_credits(Some(epoch_start_ms), booked_at_ms, amount.minus(repaid), sink);
     }
 
     /// Repays debt on the current account. Returns what is left of the amount.
@@ -81,7 +90,13 @@ impl Lineage {
 
     /// Credits an amount that was held on a closed account. It repays debt first. Within the same epoch, what fits then moves
     /// to the current account. The rest is forfeited on the closed account.
-    pub(crate) fn credit_closed(&mut self, closed: &mut Account, amount: u128, sink: &mut LineageOutput) {
+    pub(crate) fn credit_closed(
+        &mut self,
+        closed: &mut Account,
+        amount: u128,
+        booked_at_ms: u64,
+        sink: &mut LineageOutput,
+    ) {
         let same_epoch = self.is_in_running_epoch(closed.number);
         let repaid = amount.min(self.debt);
         if repaid > 0 {
@@ -97,6 +112,9 @@ impl Lineage {
         closed.columns.forfeited.increase(left.minus(moved));
         if moved > 0 {
             self.credit(moved, Source::MovedIn, sink);
+        }
+        if !same_epoch {
+            self.return_earlier_credits(closed.epoch_start_ms, booked_at_ms, left, sink);
         }
     }
 }

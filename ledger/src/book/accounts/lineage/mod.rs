@@ -25,6 +25,7 @@ pub(crate) mod alerts;
 pub(crate) mod booking;
 pub(crate) mod change;
 pub(crate) mod credit;
+pub(crate) mod lasting;
 pub(crate) mod operated;
 pub(crate) mod roll;
 pub(crate) mod shards;
@@ -194,11 +195,22 @@ impl Lineage {
         self.current.columns.reserved
     }
 
-    /// The allowance of C7. `None`: unlimited, withdrawn, or a bucket. Negative if operators took capacity and the rule was
-    /// lowered afterwards.
+    /// The allowance without lasting credits. `None`: unlimited, withdrawn, or a bucket. Negative if operators took capacity and the
+    /// rule was lowered afterwards.
+    #[inline]
+    fn plain_allowance_signed(&self) -> Option<i128> {
+        Some((self.limit()?.plus(self.carried_in) as i128).plus(self.net_grants()))
+    }
+
+    /// The allowance without lasting credits, at least 0.
+    fn plain_allowance(&self) -> Option<u128> {
+        Some(u128::try_from(self.plain_allowance_signed()?).unwrap_or(0))
+    }
+
+    /// The allowance of C7.
     #[inline]
     fn allowance_signed(&self) -> Option<i128> {
-        Some((self.limit()?.plus(self.carried_in) as i128).plus(self.net_grants()))
+        Some(self.add_credits(self.plain_allowance_signed()?))
     }
 
     /// The allowance of C7, at least 0.
@@ -209,13 +221,7 @@ impl Lineage {
     /// What `available` of the current account must be by C7.
     #[inline]
     pub(crate) fn expected_available(&self) -> Option<u128> {
-        Some(u128::try_from(self.expected_available_signed()?).unwrap_or(0))
-    }
-
-    /// As [`Lineage::expected_available`]. Negative if the epoch's usage is more than its allowance plus its debt.
-    #[inline]
-    fn expected_available_signed(&self) -> Option<i128> {
-        Some(self.allowance_signed()?.minus(self.used()).plus(self.epoch_debt()))
+        Some(u128::try_from(self.allowance_signed()?.minus(self.used()).plus(self.epoch_debt())).unwrap_or(0))
     }
 
     /// How much may still be added to `available` of the current account.
@@ -287,10 +293,14 @@ pub(crate) fn write_calendar(calendar: &crate::plan::Calendar, out: &mut RowByte
         Period::Year(n) => (5, u32::from(n)),
         Period::Days(n) => (6, u32::from(n)),
         Period::Lifetime => (7, 0),
+        Period::Anchored { months, .. } => (8, u32::from(months)),
     };
     out.put_u8(tag);
     out.put_u32(number);
     out.put_text(&calendar.zone);
+    if let Period::Anchored { anchor_ms, .. } = calendar.period {
+        out.put_u64(anchor_ms);
+    }
 }
 
 fn write_account(account: &Account, out: &mut RowBytes) {
@@ -344,6 +354,7 @@ impl Row for Lineage {
         const NOTIFY_TAG: u8 = 80;
         const HELD_FULL_TAG: u8 = 81;
         const SHORTFALL_TAG: u8 = 82;
+        const CREDITS_TAG: u8 = 83;
 
         write_account(&self.current, out);
         write_rule(self.rule.as_ref(), out);
@@ -384,6 +395,10 @@ impl Row for Lineage {
         if let Some(shortfall) = &self.shortfall {
             out.put_u8(SHORTFALL_TAG);
             out.put_words([shortfall.amount, shortfall.refill_ms, shortfall.full_ms]);
+        }
+        if let Some(credits) = &self.credits {
+            out.put_u8(CREDITS_TAG);
+            credits.write(out);
         }
     }
 }

@@ -70,16 +70,18 @@ impl Lineage {
     /// Ends the boosts that are due by `at_ms` and forfeits what is available beyond the rule. What was used of a boost stays
     /// used and makes no debt.
     pub(crate) fn end_boosts(&mut self, at_ms: u64, rules_version: u32, sink: &mut LineageOutput) {
+        self.end_phase(at_ms);
         self.remove_boosts(rules_version, |lineage| lineage.forget_boosts(at_ms, sink));
     }
 
     /// Lets `remove` take boosts from the list, and fits the account to what is left.
     pub(crate) fn remove_boosts(&mut self, rules_version: u32, remove: impl FnOnce(&mut Lineage)) {
         let boost_before = self.boost();
+        let used_credits = self.used_credits();
         let bucket_before = self.bucket();
         let missing_before = self.count_missing();
         remove(self);
-        self.keep_used_boost(boost_before, rules_version);
+        self.keep_used_boost(boost_before, used_credits, rules_version);
         self.forfeit_surplus();
         if let Some(before) = bucket_before
             && rules_version >= SHORTFALLS
@@ -92,12 +94,13 @@ impl Lineage {
     /// After boosts of a budget have ended, turns their used or held part into a grant. Otherwise the next grant would
     /// first have to cover that usage again. `boost_before`: the sum of all boosts before these ended. This applies
     /// since the rules version `BOOST_GRANTS`.
-    fn keep_used_boost(&mut self, boost_before: u128, rules_version: u32) {
-        if let (LimitKind::Total, Some(room), BOOST_GRANTS..) =
-            (self.kind, self.expected_available_signed(), rules_version)
+    fn keep_used_boost(&mut self, boost_before: u128, used_credits: u128, rules_version: u32) {
+        if let (LimitKind::Total, Some(allowance), BOOST_GRANTS..) =
+            (self.kind, self.plain_allowance_signed(), rules_version)
         {
-            // A negative `room` is usage beyond the new allowance. At most the amount of the ended boosts is granted.
-            let used = 0.minus(room).clamp(0, boost_before.minus(self.boost()) as i128);
+            // The usage beyond the new allowance. At most the amount of the ended boosts is granted.
+            let beyond = self.used().minus(self.epoch_debt()).minus(used_credits as i128).minus(allowance);
+            let used = beyond.clamp(0, boost_before.minus(self.boost()) as i128);
             self.update_grants_and_boosts(|operated| operated.net.increase(used));
         }
     }

@@ -105,17 +105,15 @@ impl Lineage {
 
     /// The calendar of the rule in force.
     pub(crate) fn calendar(&self) -> Option<&Arc<Calendar>> {
-        match &self.rule {
-            Some(Rule::Period { calendar, .. }) => Some(calendar),
-            Some(Rule::Unlimited { calendar }) => calendar.as_ref(),
-            _ => None,
-        }
+        self.rule.as_ref()?.calendar()
     }
 
     /// Ends the running epoch and opens the next one.
     fn roll(&mut self, start_ms: u64, end_ms: Option<u64>, sink: &mut LineageOutput) {
         let PeriodSettings { limit, carry_over, carry_debt } = self.period_settings();
         let limited = limit.is_some();
+        let lasting = self.available_credits();
+        self.end_epoch_of_credits(start_ms);
         if !carry_debt && self.debt > 0 {
             let amount = self.debt;
             self.current.columns.forgiven.increase(amount);
@@ -123,10 +121,10 @@ impl Lineage {
             self.debt = 0;
             sink.events.push(EventKind::Forgiven { lineage: self.key.clone(), amount });
         }
-        let carried = self.current.columns.available.min(u128::from(carry_over));
-        self.carry_or_forfeit_available(carried);
+        let carried = self.current.columns.available.minus(lasting).min(u128::from(carry_over));
+        self.carry_or_forfeit_available(carried.plus(lasting));
         self.close_current(start_ms, sink);
-        self.begin_epoch(carried, Some(start_ms), end_ms);
+        self.begin_epoch(carried, lasting, Some(start_ms), end_ms);
         // A boost that ends exactly at the start of the new epoch does not count in it.
         self.forget_boosts(start_ms, sink);
         if limited {
@@ -164,6 +162,9 @@ impl Lineage {
         let closed = std::mem::replace(&mut self.current, next);
         self.past_used.increase(closed.columns.used());
         self.past_debt.increase(closed.columns.debt());
+        if let Some(credits) = &mut self.credits {
+            credits.held_before.increase(closed.columns.reserved);
+        }
         if closed.legs > 0 {
             sink.closed.push((closed, self.epoch_end_ms));
         } else {
@@ -188,8 +189,14 @@ impl Lineage {
         sink.statements.extend(build_statement(self, account, at_ms));
     }
 
-    /// Starts an epoch on the account that has just been opened.
-    pub(crate) fn begin_epoch(&mut self, carried: u128, start_ms: Option<u64>, end_ms: Option<u64>) {
+    /// Starts an epoch on the account that has just been opened. It opens with the carry-over and the `lasting` credits.
+    pub(crate) fn begin_epoch(
+        &mut self,
+        carried: u128,
+        lasting: u128,
+        start_ms: Option<u64>,
+        end_ms: Option<u64>,
+    ) {
         self.epoch_first = self.current.number;
         self.past_used = 0;
         self.past_debt = 0;
@@ -203,10 +210,13 @@ impl Lineage {
             // Boosts outlive the epoch, other grants do not.
             self.update_grants_and_boosts(|operated| operated.net = 0);
         }
+        if let Some(credits) = &mut self.credits {
+            credits.held_before = 0;
+        }
         self.epoch_end_ms = end_ms;
         self.current.epoch_start_ms = start_ms;
-        self.current.columns.opening = carried;
-        self.current.columns.available = carried;
+        self.current.columns.opening = carried.plus(lasting);
+        self.current.columns.available = carried.plus(lasting);
     }
 
     /// Advances over `rolls` epochs in which nothing happens, in one step. Afterwards the current account is that of the last
@@ -215,7 +225,8 @@ impl Lineage {
         let PeriodSettings { limit, carry_over, .. } = self.period_settings();
         let Some(limit) = limit else { return };
         let debt = self.debt;
-        let available = self.current.columns.available;
+        let lasting = self.available_credits();
+        let available = self.current.columns.available.minus(lasting);
         // Each epoch's grant repays debt first. The repayments of all epochs but the last are subtracted directly. The
         // last one happens in `credit` below.
         let repaid_before = debt.min(limit.times(rolls.minus(1)));
@@ -227,7 +238,7 @@ impl Lineage {
         self.close_current(start_ms.unwrap_or(0), sink);
         self.archived_debt.decrease(repaid_before as i128);
         self.debt.decrease(repaid_before);
-        self.begin_epoch(carried, start_ms, self.epoch_end_ms);
+        self.begin_epoch(carried, lasting, start_ms, self.epoch_end_ms);
         self.credit(limit, Source::Grant, sink);
         debug_assert_eq!(self.earlier_repaid, repaid_last);
         if repaid_before > 0 && self.debt == 0 && repaid_last == 0 {

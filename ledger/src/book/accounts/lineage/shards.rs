@@ -16,6 +16,8 @@ pub(crate) struct ShardLegEnd {
     pub(crate) back: u128,
     /// What was used beyond `allocated`.
     pub(crate) over: u128,
+    /// When the shard's usage was booked, if it has ended before, ms.
+    pub(crate) booked_at_ms: u64,
 }
 
 impl Lineage {
@@ -65,10 +67,12 @@ impl Lineage {
 
     /// Books the end of a leg on the current account.
     pub(crate) fn end_shard_current(&mut self, end: ShardLegEnd, sink: &mut LineageOutput) {
-        let ShardLegEnd { allocated, back, over } = end;
+        let ShardLegEnd { allocated, back, over, booked_at_ms } = end;
+        let paid_before = self.paid_usage();
         take(&mut self.in_shards, allocated, "in_shards");
         self.current.columns.shards_back.increase(back);
         self.credit(back, Source::Refund, sink);
+        self.return_credits(paid_before, booked_at_ms);
         if over > 0 {
             self.charge(over, sink);
         }
@@ -81,13 +85,15 @@ impl Lineage {
         end: ShardLegEnd,
         sink: &mut LineageOutput,
     ) {
-        let ShardLegEnd { allocated, back, over } = end;
+        let ShardLegEnd { allocated, back, over, booked_at_ms } = end;
+        let paid_before = self.paid_usage();
         if self.is_in_running_epoch(closed.number) {
             take(&mut self.in_shards, allocated, "in_shards");
             self.past_used.decrease(back as i128);
         }
         closed.columns.shards_back.increase(back);
-        self.credit_closed(closed, back, sink);
+        self.credit_closed(closed, back, booked_at_ms, sink);
+        self.return_credits(paid_before, booked_at_ms);
         if over > 0 {
             self.charge_closed(closed, over, sink);
         }

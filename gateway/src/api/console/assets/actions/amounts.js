@@ -173,7 +173,7 @@ export function removeAmount(subject) {
  */
 function booking(line) {
   let [id, last] = ["", ""];
-  /** @param {Record<string, string>} what */
+  /** @param {Record<string, string | boolean>} what */
   return (what) => {
     if (JSON.stringify(what) !== last) [id, last] = [newUlid(now()), JSON.stringify(what)];
     return send("POST", "adjustments", { id, subject: line.subject, ...what });
@@ -182,7 +182,7 @@ function booking(line) {
 
 /**
  * @param {Line} line
- * @param {Record<string, string>} what
+ * @param {Record<string, string | boolean>} what
  */
 function checkAdjustment(line, what) {
   return checkPreview(send("POST", "adjustments/preview", { subject: line.subject, reason: "", ...what }), (after) => warnOfBlock(line, after));
@@ -234,9 +234,15 @@ function adjustmentHint() {
 
 /** @param {Line} line */
 export function adjust(line) {
+  /** @type {[string, string][]} */
+  const lasting = [
+    ["grant lasting", "Add credits that never expire"],
+    ["take lasting", "Take credits that never expire"],
+  ];
   const kind = select([
     ["grant", "Grant more for this period"],
     ["take", "Take from what this period gives"],
+    ...(me.plan?.limits.some((limit) => limit.id === line.id && limit.takes_credits) ? lasting : []),
     ["charge", "Charge usage"],
     ["correct", "Refund usage to this limit"],
     ["set_used", "Set the usage to"],
@@ -244,11 +250,12 @@ export function adjust(line) {
   const amount = amountField(line, "Amount");
   const reason = reasonField();
   const book = booking(line);
-  const act = async () => {
-    await book({ [kind.value]: amount.read(), reason: reason.read() });
-    return `${titleOf(line)} is adjusted.`;
+  const read = () => {
+    const [verb, isLasting] = kind.value.split(" ");
+    return { [verb]: amount.read(), lasting: Boolean(isLasting) };
   };
-  const doubt = () => checkAdjustment(line, { [kind.value]: amount.read() });
+  const act = async () => withWarning(`${titleOf(line)} is adjusted.`, await book({ ...read(), reason: reason.read() }));
+  const doubt = () => checkAdjustment(line, read());
   ask({
     title: `Adjust ${titleOf(line)}`,
     content: [standing(line, MEANINGS.Adjust), field("What", kind, adjustmentHint()), amount.element, reason.element],

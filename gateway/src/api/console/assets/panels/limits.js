@@ -189,6 +189,7 @@ export function limitBars(lines) {
     const { unit, remaining } = line;
     const rest = [
       remaining !== null && !isEmpty(line) && !isBucket(line) && `${leftText(remaining, unit)} left`,
+      line.lasting !== undefined && `${figure(line.lasting, unit)} never expire`,
       BigInt(line.disputed) > 0n && `${figure(line.disputed, unit)} disputed`,
       outlook(line),
     ];

@@ -6,7 +6,7 @@ import { changeGroups } from "../actions/groups.js";
 import { createKeyFor } from "../actions/keys.js";
 import { setRate } from "../actions/rates.js";
 import { closeTeam, reopenTeam } from "../actions/teams.js";
-import { changeTier } from "../actions/tiers.js";
+import { changeAnchor, changeTier } from "../actions/tiers.js";
 import { addressOf, addressWith, remember } from "../app/address.js";
 import { absent, get, page } from "../app/api.js";
 import { isOperator, labelNames, manages, may, mayChange, me, oversees } from "../app/session.js";
@@ -180,6 +180,16 @@ function tierOf(tenant, found) {
   });
 }
 
+/**
+ * @param {string} tenant
+ * @param {string} [anchor]
+ */
+function billingDayOf(tenant, anchor) {
+  if (!me.plan?.limits.some((limit) => limit.anchored)) return null;
+  const change = may("setTenantTier") && button("Change billing day", () => changeAnchor(tenant, anchor), { class: "quiet" });
+  return [badge(`billing day: ${new Date(anchor ?? 0).getUTCDate()} (UTC)`), change];
+}
+
 /** @param {string} tenant */
 function groupsOf(tenant) {
   return load(h("span", { class: "groups" }), async () => {
@@ -188,6 +198,7 @@ function groupsOf(tenant) {
     const mayMove = record && isOperator() && labelNames("tenant").length > 0;
     return (
       record && [
+        billingDayOf(tenant, record.record?.anchor),
         groupLinks(record.labels),
         mayMove && button("Change groups", () => changeGroups(tenant, record.labels), { class: "quiet" }),
       ]
