@@ -3,6 +3,7 @@
 import asyncio
 import math
 from collections.abc import Iterator
+from datetime import datetime
 from decimal import Decimal
 from fractions import Fraction
 from pathlib import Path
@@ -106,10 +107,40 @@ def test_a_customer_spends_its_credits_and_upgrades(url: str) -> None:
 
         for payment in ("pi_1", "pi_1", "pi_2"):
             client.grant(tenant, "month", 5_000, key=payment)
-        assert client.balance(tenant).limit == 11_000
+        assert client.balance(tenant).remaining == 10_000
         with pytest.raises(holdfast.Invalid) as conflict:
             client.grant(tenant, "month", 9_000, key="pi_1")
         assert conflict.value.reason == "CONFLICT"
+
+
+def test_a_subscription_has_an_anchor_credits_and_seats(tmp_path: Path) -> None:
+    if not PROGRAM:
+        pytest.skip("HOLDFAST_BIN does not name a program")
+    seat = "limits:\n  seat: { scope: user, unit: credits, period: { limit: 50, every: month, starts_on: anchor } }\n"
+    with (
+        running_cluster(tmp_path, PLAN.read_text().replace("limits:\n", seat)) as cluster,
+        holdfast.Client(cluster.url, deadline=DEADLINE_S) as client,
+    ):
+        with pytest.raises(holdfast.Invalid, match="its zone"):
+            client.set_tier("acme", "pro", anchor=datetime.fromisoformat("2027-01-28T09:30"))
+        client.set_tier("acme", "pro", anchor=datetime.fromisoformat("2027-01-28T10:30:00.5+01:00"))
+        client.report("acme", "render", units=2_000)
+        client.set_tier("acme", "free")
+        assert "less than" in client.grant("acme", "month", 7, key="gift", lasting=False)["warning"]
+        assert client.grant("acme", "month", 5_000, key="pi_1")["after"]["lasting"] == 5_000
+        assert client.take("acme", "month", 1_000, key="dp_1")["after"]["remaining"] == 4_000
+        assert "lasting" not in client.grant("acme", "rate", 1, key="rate")["after"]
+        with pytest.raises(holdfast.Invalid, match="scope tenant"):
+            client.grant("acme", "rate", 1, key="strict", lasting=True)
+        balance = client.balance("acme")
+        assert (balance.remaining, balance.lasting) == (4_000, 4_000)
+        assert "-28T09:30:00" in str(balance.reset_at)
+        assert str(balance.period_start) < str(balance.reset_at)
+
+        for amount, limit in ((200, 200), (None, 50)):
+            assert client.set_limit("acme", "seat", amount, user="ada b&c")["changed"]
+            of_user = client.balance("acme", user="ada b&c")
+            assert (of_user.limit, of_user.reset_at) == (limit, balance.reset_at)
 
 
 def test_fastapi_leaves_errors_free_and_keeps_the_limits(url: str) -> None:

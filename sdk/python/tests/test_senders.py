@@ -88,13 +88,13 @@ def test_a_proxy_from_the_environment_is_used(
         monkeypatch.delenv(name, raising=False)
     # The mock is the proxy, so the address needs no server.
     monkeypatch.setenv(variable, gateway.url)
-    gateway.answers = [{"body": {"tenant": "acme", "limits": [], "used": 7}}]
+    gateway.answers = [{"body": {"tenant": "acme", "limits": [], "plan_tier": "pro"}}]
 
     async def read_balance() -> holdfast.Balance:
         async with holdfast.AsyncClient("http://127.0.0.1:1") as client:
             return await client.balance("acme")
 
-    assert asyncio.run(read_balance()).used == 7
+    assert asyncio.run(read_balance()).tier == "pro"
 
     monkeypatch.setenv(variable, "http://127.0.0.1:1")
     monkeypatch.setenv("no_proxy", "127.0.0.1")

@@ -82,12 +82,28 @@ export declare class Client {
     usageRows(query?: UsageQuery): Promise<UsageRows>;
     /** Sums of the usage record, by columns and labels. */
     usageReport(by?: readonly string[], query?: UsageQuery): Promise<UsageReport>;
-    /** The tenant's tier, and what it has used and has left. */
-    balance(tenant: Name): Promise<Balance>;
-    /** Moves the tenant to a tier of the plan, or with null to the default tier. It needs an operator's key, and is safe to repeat. */
-    setTier(tenant: Name, tier: string | null): Promise<TierChange>;
-    /** Adds an amount to the current period of a tenant's limit. Money is text, such as `"5 USD"`. It needs an operator's key. */
-    grant(tenant: Name, limit: string, amount: number | string, { key, reason }: GrantOptions): Promise<Grant>;
+    /** The tenant's tier, and what it has used and has left. With `user`, the figures are of that user's budget, if there is one. */
+    balance(tenant: Name, options?: {
+        user?: Name;
+    }): Promise<Balance>;
+    /**
+     * Moves the tenant to a tier of the plan, or with null to the default tier. With `anchor`, its billing periods begin on that day
+     * and time. It needs an operator's key, and is safe to repeat.
+     */
+    setTier(tenant: Name, tier: string | null, options?: {
+        anchor?: Date | string;
+    }): Promise<TierChange>;
+    /** Sets the amount of a limit for the tenant or one of its users. Null removes that amount. Otherwise as `setTier`. */
+    setLimit(tenant: Name, limit: string, amount: number | string | null, options?: {
+        user?: Name;
+    }): Promise<TierChange>;
+    /**
+     * Adds credits that never expire, if the limit accepts them. Otherwise, or with `lasting: false`, they end with the period.
+     * Money is text, such as `"5 USD"`. It needs an operator's key.
+     */
+    grant(tenant: Name, limit: string, amount: number | string, options: GrantOptions): Promise<Grant>;
+    /** The opposite of `grant`. It takes at most the unused lasting credits, and makes no debt. */
+    take(tenant: Name, limit: string, amount: number | string, options: GrantOptions): Promise<Grant>;
     /** Waits for reservations that the client still ends in the background. Call this before the program ends. */
     close(): Promise<void>;
 }

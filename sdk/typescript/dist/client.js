@@ -101,22 +101,51 @@ export class Client {
     async usageReport(by = [], query = {}) {
         return this.#read(`/api/usage/report?${queryOf({ by: by.join(","), ...query })}`, "lines");
     }
-    /** The tenant's tier, and what it has used and has left. */
-    async balance(tenant) {
-        const path = `/api/quota/${encodeTenant(tenant)}`;
+    /** The tenant's tier, and what it has used and has left. With `user`, the figures are of that user's budget, if there is one. */
+    async balance(tenant, options = {}) {
+        const user = encodeName("user", options.user);
+        const path = `/api/quota/${encodeTenant(tenant)}${user === undefined ? "" : `?${new URLSearchParams({ user })}`}`;
         this.#http.breaker.check();
-        return decodeBalance(await this.#read(path, "limits", { tenant: encodeName("tenant", tenant) }));
+        return decodeBalance(await this.#read(path, "limits", { tenant: encodeName("tenant", tenant) }), user !== undefined);
     }
-    /** Moves the tenant to a tier of the plan, or with null to the default tier. It needs an operator's key, and is safe to repeat. */
-    async setTier(tenant, tier) {
+    /**
+     * Moves the tenant to a tier of the plan, or with null to the default tier. With `anchor`, its billing periods begin on that day
+     * and time. It needs an operator's key, and is safe to repeat.
+     */
+    async setTier(tenant, tier, options = {}) {
         const path = `/api/admin/tenants/${encodeTenant(tenant)}/tier`;
-        return this.#submit({ kind: "change", id: "", method: "PUT", path, body: JSON.stringify({ tier }), answerHas: "changed" });
+        if (typeof options !== "object" || options instanceof Date)
+            throw new Invalid("pass the anchor as { anchor }", { reason: "INVALID" });
+        // An invalid date has no JSON. The gateway refuses its text, and all else that is no date.
+        const anchor = options.anchor ?? undefined;
+        const body = JSON.stringify({ tier, anchor: anchor === undefined ? undefined : (anchor instanceof Date && anchor.toJSON()) || String(anchor) });
+        return this.#submit({ kind: "change", id: "", method: "PUT", path, body, answerHas: "changed" });
     }
-    /** Adds an amount to the current period of a tenant's limit. Money is text, such as `"5 USD"`. It needs an operator's key. */
-    async grant(tenant, limit, amount, { key, reason = "payment" }) {
+    /** Sets the amount of a limit for the tenant or one of its users. Null removes that amount. Otherwise as `setTier`. */
+    async setLimit(tenant, limit, amount, options = {}) {
+        const user = encodeName("user", options.user);
+        const subject = { limit, tenant: decodeURIComponent(encodeTenant(tenant)), ...(user !== undefined && { user }) };
+        const [path, change] = ["/api/admin/amounts", { kind: "change", id: "", answerHas: "changed" }];
+        if (amount === null)
+            return this.#submit({ ...change, method: "DELETE", path: `${path}?${new URLSearchParams(subject)}` });
+        return this.#submit({ ...change, method: "PUT", path, body: JSON.stringify({ subject, amount }) });
+    }
+    /**
+     * Adds credits that never expire, if the limit accepts them. Otherwise, or with `lasting: false`, they end with the period.
+     * Money is text, such as `"5 USD"`. It needs an operator's key.
+     */
+    async grant(tenant, limit, amount, options) {
+        return this.#adjust(tenant, limit, { grant: amount, reason: "payment" }, options);
+    }
+    /** The opposite of `grant`. It takes at most the unused lasting credits, and makes no debt. */
+    async take(tenant, limit, amount, options) {
+        return this.#adjust(tenant, limit, { take: amount, reason: "chargeback" }, options);
+    }
+    async #adjust(tenant, limit, what, { key, lasting, reason } = {}) {
         if (typeof key !== "string" || !key)
             throw new Invalid("key must be a text, such as the id of the payment", { reason: "INVALID" });
-        const body = JSON.stringify({ subject: { limit, tenant: encodeName("tenant", tenant) }, grant: amount, key, reason });
+        const subject = { limit, tenant: encodeName("tenant", tenant) };
+        const body = JSON.stringify({ subject, ...what, ...(reason !== undefined && { reason }), lasting: lasting ?? "auto", key });
         return this.#submit({ kind: "change", id: "", method: "POST", path: "/api/admin/adjustments", body, answerHas: "after" });
     }
     /** Waits for reservations that the client still ends in the background. Call this before the program ends. */

@@ -13,7 +13,7 @@ export interface Request {
     kind: "reserve" | "change" | "read" | "probe";
     /** The id of the reservation or the report. */
     id: string;
-    method: "GET" | "PUT" | "POST";
+    method: "GET" | "PUT" | "POST" | "DELETE";
     path: string;
     /** The same text for every attempt, so that the ledger recognizes a repeated one. */
     body?: string;

@@ -15,6 +15,10 @@ export interface LimitBalance {
     remaining: Amount | null;
     /** RFC 3339. */
     resetAt: string | null;
+    /** The credits within `remaining` that never expire. */
+    lasting: Amount;
+    /** RFC 3339. Null for a rate and for slots. */
+    periodStart: string | null;
 }
 /** A tenant's tier, its main allowance and all its limits. Without a limited allowance, its unit and figures are null. */
 export interface Balance {
@@ -28,6 +32,10 @@ export interface Balance {
     remaining: Amount | null;
     /** RFC 3339. */
     resetAt: string | null;
+    /** The credits within `remaining` that never expire. */
+    lasting: Amount | null;
+    /** RFC 3339. */
+    periodStart: string | null;
     limits: LimitBalance[];
 }
 export interface TierChange {
@@ -36,22 +44,28 @@ export interface TierChange {
     warning?: string;
 }
 /** The answer of `GET /api/quota/{tenant}`. */
-interface QuotaDocument extends Partial<Pick<Balance, "used" | "held" | "limit" | "remaining" | "resetAt">> {
+interface QuotaDocument {
     plan_tier?: string;
     limits: QuotaLine[];
 }
-export declare function decodeBalance(quota: QuotaDocument): Balance;
+export declare function decodeBalance(quota: QuotaDocument, hasUser: boolean): Balance;
 export interface GrantOptions {
     /** Such as the id of the payment. For a week, a grant with the same key counts only once. */
     key: string;
-    /** For the audit log. `payment` unless set. */
+    /** For the audit log. `payment` for a grant and `chargeback` for a take, unless set. */
     reason?: string;
+    /** Whether the credits never expire. Unless set, they are lasting if the limit accepts that. */
+    lasting?: boolean;
 }
-/** The figures of the limit around a grant. */
+/** The figures of the limit around a grant or a take. */
 export interface Grant {
     id: string;
-    before: Pick<LimitBalance, "held" | "limit" | "remaining">;
-    after: Pick<LimitBalance, "held" | "limit" | "remaining">;
+    before: Grant["after"];
+    after: Pick<LimitBalance, "held" | "limit" | "remaining"> & {
+        lasting?: Amount;
+    };
+    /** Why a grant has given less than its amount. */
+    warning?: string;
 }
 /** Of a tenant or a user. A number stands for its digits. */
 export type Name = string | number | bigint;

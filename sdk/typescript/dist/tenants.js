@@ -1,17 +1,25 @@
 import { Invalid } from "./errors.js";
-/** The gateway's answer has the figures of the main allowance, but not its unit. It tries the units in this order. */
+/** The main allowance is of the first of these units that has one. */
 const MAIN_UNITS = ["tokens", "micros", "requests"];
-export function decodeBalance(quota) {
-    const allowances = quota.limits.filter((row) => row.level === "tenant" && row["epoch"] !== "continuous" && row.limit !== null);
-    const [main] = MAIN_UNITS.flatMap((unit) => allowances.filter((row) => row.unit === unit));
+/** The fullest limited budget of a level. */
+function findMain(rows, level) {
+    const budgets = rows.filter((row) => row.level === level && row["epoch"] !== "continuous" && row.limit !== null);
+    budgets.sort((one, other) => Number(one["ratio"]) - Number(other["ratio"])).reverse();
+    return MAIN_UNITS.flatMap((unit) => budgets.filter((row) => row.unit === unit))[0];
+}
+export function decodeBalance(quota, hasUser) {
+    const row = (hasUser && findMain(quota.limits, "user")) || findMain(quota.limits, "tenant");
+    const main = row && decodeLimit(row);
     return {
         tier: quota.plan_tier ?? null,
-        unit: main ? decodeLimit(main).unit : null,
-        used: quota.used ?? null,
-        held: quota.held ?? null,
-        limit: quota.limit ?? null,
-        remaining: quota.remaining ?? null,
-        resetAt: quota.resetAt ?? null,
+        unit: main?.unit ?? null,
+        used: main?.used ?? null,
+        held: main?.held ?? null,
+        limit: main?.limit ?? null,
+        remaining: main?.remaining ?? null,
+        resetAt: main?.resetAt ?? null,
+        lasting: main?.lasting ?? null,
+        periodStart: main?.periodStart ?? null,
         limits: quota.limits.map(decodeLimit),
     };
 }
@@ -25,6 +33,8 @@ function decodeLimit(row) {
         limit: row.limit,
         remaining: row.remaining,
         resetAt: row.reset_at,
+        lasting: row.lasting ?? 0,
+        periodStart: row["epoch"] === "continuous" ? null : String(row["epoch"]),
     };
 }
 export function encodeName(field, name) {

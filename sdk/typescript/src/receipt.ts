@@ -78,6 +78,8 @@ export interface QuotaLine {
   /** Null if unlimited. */
   limit: Amount | null;
   remaining: Amount | null;
+  /** The credits within `remaining` that never expire. Absent if there are none. */
+  lasting?: Amount;
   reset_at: string | null;
   tier: Tier;
   [more: string]: unknown;

@@ -1,9 +1,9 @@
-// What a billing page needs: a tenant's balance, the change of its tier, and grants.
+// What a billing page needs: a tenant's balance, changes of its tier and its limits, and credits.
 import type { Amount } from "./amounts.js";
 import { Invalid } from "./errors.js";
 import type { QuotaLine } from "./receipt.js";
 
-/** The gateway's answer has the figures of the main allowance, but not its unit. It tries the units in this order. */
+/** The main allowance is of the first of these units that has one. */
 const MAIN_UNITS = ["tokens", "micros", "requests"];
 
 /** A tenant's balance of one limit. */
@@ -21,6 +21,10 @@ export interface LimitBalance {
   remaining: Amount | null;
   /** RFC 3339. */
   resetAt: string | null;
+  /** The credits within `remaining` that never expire. */
+  lasting: Amount;
+  /** RFC 3339. Null for a rate and for slots. */
+  periodStart: string | null;
 }
 
 /** A tenant's tier, its main allowance and all its limits. Without a limited allowance, its unit and figures are null. */
@@ -35,6 +39,10 @@ export interface Balance {
   remaining: Amount | null;
   /** RFC 3339. */
   resetAt: string | null;
+  /** The credits within `remaining` that never expire. */
+  lasting: Amount | null;
+  /** RFC 3339. */
+  periodStart: string | null;
   limits: LimitBalance[];
 }
 
@@ -45,22 +53,31 @@ export interface TierChange {
 }
 
 /** The answer of `GET /api/quota/{tenant}`. */
-interface QuotaDocument extends Partial<Pick<Balance, "used" | "held" | "limit" | "remaining" | "resetAt">> {
+interface QuotaDocument {
   plan_tier?: string;
   limits: QuotaLine[];
 }
 
-export function decodeBalance(quota: QuotaDocument): Balance {
-  const allowances = quota.limits.filter((row) => row.level === "tenant" && row["epoch"] !== "continuous" && row.limit !== null);
-  const [main] = MAIN_UNITS.flatMap((unit) => allowances.filter((row) => row.unit === unit));
+/** The fullest limited budget of a level. */
+function findMain(rows: QuotaLine[], level: QuotaLine["level"]): QuotaLine | undefined {
+  const budgets = rows.filter((row) => row.level === level && row["epoch"] !== "continuous" && row.limit !== null);
+  budgets.sort((one, other) => Number(one["ratio"]) - Number(other["ratio"])).reverse();
+  return MAIN_UNITS.flatMap((unit) => budgets.filter((row) => row.unit === unit))[0];
+}
+
+export function decodeBalance(quota: QuotaDocument, hasUser: boolean): Balance {
+  const row = (hasUser && findMain(quota.limits, "user")) || findMain(quota.limits, "tenant");
+  const main = row && decodeLimit(row);
   return {
     tier: quota.plan_tier ?? null,
-    unit: main ? decodeLimit(main).unit : null,
-    used: quota.used ?? null,
-    held: quota.held ?? null,
-    limit: quota.limit ?? null,
-    remaining: quota.remaining ?? null,
-    resetAt: quota.resetAt ?? null,
+    unit: main?.unit ?? null,
+    used: main?.used ?? null,
+    held: main?.held ?? null,
+    limit: main?.limit ?? null,
+    remaining: main?.remaining ?? null,
+    resetAt: main?.resetAt ?? null,
+    lasting: main?.lasting ?? null,
+    periodStart: main?.periodStart ?? null,
     limits: quota.limits.map(decodeLimit),
   };
 }
@@ -75,21 +92,27 @@ function decodeLimit(row: QuotaLine): LimitBalance {
     limit: row.limit,
     remaining: row.remaining,
     resetAt: row.reset_at,
+    lasting: row.lasting ?? 0,
+    periodStart: row["epoch"] === "continuous" ? null : String(row["epoch"]),
   };
 }
 
 export interface GrantOptions {
   /** Such as the id of the payment. For a week, a grant with the same key counts only once. */
   key: string;
-  /** For the audit log. `payment` unless set. */
+  /** For the audit log. `payment` for a grant and `chargeback` for a take, unless set. */
   reason?: string;
+  /** Whether the credits never expire. Unless set, they are lasting if the limit accepts that. */
+  lasting?: boolean;
 }
 
-/** The figures of the limit around a grant. */
+/** The figures of the limit around a grant or a take. */
 export interface Grant {
   id: string;
-  before: Pick<LimitBalance, "held" | "limit" | "remaining">;
-  after: Pick<LimitBalance, "held" | "limit" | "remaining">;
+  before: Grant["after"];
+  after: Pick<LimitBalance, "held" | "limit" | "remaining"> & { lasting?: Amount };
+  /** Why a grant has given less than its amount. */
+  warning?: string;
 }
 
 /** Of a tenant or a user. A number stands for its digits. */

@@ -235,8 +235,8 @@ test("an answer for another request is not accepted", async (t) => {
   assert.equal((await reserve(client)).detach().id, requests[0].id);
   const keyed = await world(t, at("reserve", ...["other", "own"].map((key) => [200, receipt(other, "STARTED", { idempotency_key: key })])));
   assert.equal((await reserve(keyed.client, { key: "own" })).receipt.idempotency_key, "own");
-  const balances = await world(t, (_request, number) => [200, { tenant: String(9 - number), limits: [], used: 9 - number }]);
-  assert.equal((await balances.client.balance(7)).used, 7);
+  const balances = await world(t, (_request, number) => [200, { tenant: String(9 - number), limits: [], plan_tier: `t${9 - number}` }]);
+  assert.equal((await balances.client.balance(7)).tier, "t7");
 });
 
 test("usage without a hold is in the settlement, and in its correction", async (t) => {

@@ -93,6 +93,23 @@ test("with the plan for an API", async (t) => {
     assert.equal((await client.balance(tenant)).tier, "free");
   });
 
+  await t.test("a subscription has an anchor, credits and its own amounts", async () => {
+    await assert.rejects(client.setTier("club", "pro", { anchor: new Date("soon") }), /Invalid: .*anchor/);
+    await assert.rejects(client.setTier("club", "pro", new Date()), /Invalid: pass the anchor/);
+    await assert.rejects(client.take("club", "month", 5), /Invalid: key/);
+    await client.setTier("club", "free", { anchor: new Date("2027-01-28T09:30:00.5Z") });
+    await client.grant("club", "month", 7, { key: "gift", lasting: false });
+    await client.grant("club", "month", 5_000, { key: "pi_1" });
+    assert.equal((await client.take("club", "month", 1_000, { key: "dp_1" })).after.lasting, 4_000);
+    for (const [amount, remaining] of [[200, 4_207], [null, 5_007]]) {
+      assert.equal((await client.setLimit("club", "month", amount)).changed, true);
+      const balance = await client.balance("club", { user: "ada b&c" });
+      assert.deepEqual([balance.remaining, balance.lasting], [remaining, 4_000]);
+      assert.match(balance.resetAt, /-28T09:30:00/);
+      assert.ok(balance.periodStart < balance.resetAt);
+    }
+  });
+
   await t.test("a response that breaks off costs what its handler states", async (t) => {
     const events = new EventEmitter();
     const paid = budget(client, {

@@ -7,6 +7,7 @@ import os
 import ssl
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
+from datetime import date
 from types import TracebackType
 from typing import Any, Self, TypeVar
 from weakref import WeakValueDictionary
@@ -28,7 +29,7 @@ from ._senders.settings import (
     File,
     make_settings,
 )
-from ._tenants import Balance, change_tier, decode_balance, grant_amount, read_balance
+from ._tenants import Balance, adjust_capacity, change_limit, change_tier, decode_balance, read_balance
 
 T = TypeVar("T")
 
@@ -209,26 +210,57 @@ class AsyncClient:
         """Sums of the usage record in `lines`, by columns and labels. `parameters` are those of `GET /api/usage/report`."""
         return await self._submit(read_report(by, where, parameters))
 
-    async def balance(self, tenant: Name) -> Balance:
-        """The tenant's tier, and what it has used and has left."""
+    async def balance(self, tenant: Name, *, user: Name | None = None) -> Balance:
+        """The tenant's tier, and what it has used and has left. With `user`, that user's budget comes first."""
         self._loop.gateways.breaker.check()
-        return decode_balance(await self._submit(read_balance(tenant)))
+        return decode_balance(await self._submit(read_balance(tenant, user)), user)
 
-    async def set_tier(self, tenant: Name, tier: str | None) -> Mapping[str, Any]:
+    async def set_tier(
+        self, tenant: Name, tier: str | None, *, anchor: date | str | None = None
+    ) -> Mapping[str, Any]:
         """Moves the tenant to a tier of the plan, or with None to the default tier. Returns `changed`, and perhaps a `warning`.
 
-        It needs an operator's key, and is safe to repeat.
+        With `anchor`, its billing periods begin on that day and time. It needs an operator's key, and is safe to repeat.
         """
-        return await self._submit(change_tier(tenant, tier))
+        return await self._submit(change_tier(tenant, tier, anchor))
+
+    async def set_limit(
+        self, tenant: Name, limit: str, amount: int | str | None, *, user: Name | None = None
+    ) -> Mapping[str, Any]:
+        """Sets the amount of a limit for the tenant or one of its users. None removes that amount. Otherwise as `set_tier`."""
+        return await self._submit(change_limit(tenant, limit, amount, user))
 
     async def grant(
-        self, tenant: Name, limit: str, amount: int | str, *, key: str, reason: str = "payment"
+        self,
+        tenant: Name,
+        limit: str,
+        amount: int | str,
+        *,
+        key: str,
+        reason: str = "payment",
+        lasting: bool | None = None,
     ) -> Mapping[str, Any]:
-        """Adds an amount to the current period of a tenant's limit. Returns its figures `before` and `after`.
+        """Adds credits that never expire, if the limit accepts them. With `lasting=False`, they end with the period.
 
-        It needs an operator's key. For a week, a grant with the same `key`, such as the id of a payment, counts only once.
+        Returns the limit's figures `before` and `after`. It needs an operator's key. For a week, a grant with the same `key`,
+        such as the id of a payment, counts only once.
         """
-        return await self._submit(grant_amount(tenant, limit, amount, key, reason))
+        request = adjust_capacity("grant", tenant, limit, amount, key=key, reason=reason, lasting=lasting)
+        return await self._submit(request)
+
+    async def take(
+        self,
+        tenant: Name,
+        limit: str,
+        amount: int | str,
+        *,
+        key: str,
+        reason: str = "chargeback",
+        lasting: bool | None = None,
+    ) -> Mapping[str, Any]:
+        """The opposite of `grant`. It takes at most the unused lasting credits, and makes no debt."""
+        request = adjust_capacity("take", tenant, limit, amount, key=key, reason=reason, lasting=lasting)
+        return await self._submit(request)
 
     async def close(self) -> None:
         """Waits for reservations that the client still ends in the background, and closes the connections until the next call."""

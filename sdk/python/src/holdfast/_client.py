@@ -7,6 +7,7 @@ import ssl
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from datetime import date
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
@@ -20,7 +21,7 @@ from ._reports import Reporting
 from ._requests import Details, Labels, Name, Reserving, checked, encode_subject, read_report, read_rows
 from ._senders.settings import DEADLINE_S, LINE_CONNECTIONS_MAX, NO_CONNECTION, File, Settings, make_settings
 from ._senders.with_httpx import HttpxSender
-from ._tenants import Balance, change_tier, decode_balance, grant_amount, read_balance
+from ._tenants import Balance, adjust_capacity, change_limit, change_tier, decode_balance, read_balance
 
 T = TypeVar("T")
 
@@ -210,26 +211,57 @@ class Client:
         """Sums of the usage record in `lines`, by columns and labels. `parameters` are those of `GET /api/usage/report`."""
         return self._submit(read_report(by, where, parameters))
 
-    def balance(self, tenant: Name) -> Balance:
-        """The tenant's tier, and what it has used and has left."""
+    def balance(self, tenant: Name, *, user: Name | None = None) -> Balance:
+        """The tenant's tier, and what it has used and has left. With `user`, that user's budget comes first."""
         self._process.gateways.breaker.check()
-        return decode_balance(self._submit(read_balance(tenant)))
+        return decode_balance(self._submit(read_balance(tenant, user)), user)
 
-    def set_tier(self, tenant: Name, tier: str | None) -> Mapping[str, Any]:
+    def set_tier(
+        self, tenant: Name, tier: str | None, *, anchor: date | str | None = None
+    ) -> Mapping[str, Any]:
         """Moves the tenant to a tier of the plan, or with None to the default tier. Returns `changed`, and perhaps a `warning`.
 
-        It needs an operator's key, and is safe to repeat.
+        With `anchor`, its billing periods begin on that day and time. It needs an operator's key, and is safe to repeat.
         """
-        return self._submit(change_tier(tenant, tier))
+        return self._submit(change_tier(tenant, tier, anchor))
+
+    def set_limit(
+        self, tenant: Name, limit: str, amount: int | str | None, *, user: Name | None = None
+    ) -> Mapping[str, Any]:
+        """Sets the amount of a limit for the tenant or one of its users. None removes that amount. Otherwise as `set_tier`."""
+        return self._submit(change_limit(tenant, limit, amount, user))
 
     def grant(
-        self, tenant: Name, limit: str, amount: int | str, *, key: str, reason: str = "payment"
+        self,
+        tenant: Name,
+        limit: str,
+        amount: int | str,
+        *,
+        key: str,
+        reason: str = "payment",
+        lasting: bool | None = None,
     ) -> Mapping[str, Any]:
-        """Adds an amount to the current period of a tenant's limit. Returns its figures `before` and `after`.
+        """Adds credits that never expire, if the limit accepts them. With `lasting=False`, they end with the period.
 
-        It needs an operator's key. For a week, a grant with the same `key`, such as the id of a payment, counts only once.
+        Returns the limit's figures `before` and `after`. It needs an operator's key. For a week, a grant with the same `key`,
+        such as the id of a payment, counts only once.
         """
-        return self._submit(grant_amount(tenant, limit, amount, key, reason))
+        request = adjust_capacity("grant", tenant, limit, amount, key=key, reason=reason, lasting=lasting)
+        return self._submit(request)
+
+    def take(
+        self,
+        tenant: Name,
+        limit: str,
+        amount: int | str,
+        *,
+        key: str,
+        reason: str = "chargeback",
+        lasting: bool | None = None,
+    ) -> Mapping[str, Any]:
+        """The opposite of `grant`. It takes at most the unused lasting credits, and makes no debt."""
+        request = adjust_capacity("take", tenant, limit, amount, key=key, reason=reason, lasting=lasting)
+        return self._submit(request)
 
     def close(self) -> None:
         """Waits for reservations that the client still ends in the background, and closes the connections until the next call."""
