@@ -7,6 +7,8 @@
 //! column the CPU time of the longest entry. The last column has the mean time of a user's three commands while the users come.
 //! Ten million lineages are 5 000 000 users, and need 16 GiB.
 //!
+//! Two further lines compare 100 000 customers who share a period with as many who have their own billing days and lasting credits.
+//!
 //! `cargo run --profile dist -p holdfast-ledger --example entry_times -- 5000000`
 
 #[path = "../../cli/src/allocator.rs"]
@@ -18,13 +20,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::command::{Command, SetTenant, Settle, Start};
+use holdfast_ledger::command::{Command, Report, SetTenant, Settle, Start};
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::limits::{
     COMMANDS_PER_ENTRY_MAX, ENTRY_COST_MAX, PLANS_KEPT_MAX, TENANT_VERSIONS_KEPT_MAX,
 };
-use holdfast_ledger::plan::{Override, TenantRecord};
-use holdfast_ledger::{Amounts, BookSnapshot, Unit};
+use holdfast_ledger::plan::{Override, TenantRecord, UtcTime};
+use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, BookSnapshot, Unit};
 use support::{Run, count_from_arguments, publish, request};
 
 /// Users that reserve and start before any of them settles. They fill at least one entry of any size.
@@ -39,6 +42,8 @@ const USERS_LATER: u64 = 10 * USERS_AT_ONCE;
 const PERIOD_MS: u64 = 3_600_000;
 /// Ticks between the end of the period and the next users.
 const TICKS_AHEAD: usize = 10;
+const CUSTOMERS: u64 = 100_000;
+const MONTH_MS: u64 = 31 * 24 * PERIOD_MS;
 /// Entries that take longer are counted.
 const LONG: Duration = Duration::from_millis(10);
 
@@ -159,9 +164,9 @@ fn end_period(run: &mut Run, times: &mut Vec<Duration>) -> Result<(), Box<dyn Er
     (0..TICKS_AHEAD).try_for_each(|_| timed(run, &[Command::Tick], times))
 }
 
-/// Ticks as long as anything is due within two hours: the period lasts one, and the id window a quarter of one.
-fn pass(run: &mut Run, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> {
-    let until_ms = run.now_ms + 2 * PERIOD_MS;
+/// Ticks as long as anything is due within this time.
+fn pass(run: &mut Run, ms: u64, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> {
+    let until_ms = run.now_ms + ms;
     while let Some(due_ms) = run.book.next_timer_ms().filter(|due_ms| *due_ms <= until_ms) {
         if due_ms > run.now_ms {
             run.now_ms = due_ms.max(run.now_ms + TICK_MS);
@@ -186,10 +191,56 @@ fn measure(users: u64) -> Result<(u64, Times), Box<dyn Error>> {
     come(&mut run, users..users + USERS_LATER, new)?;
     end_period(&mut run, passing)?;
     come(&mut run, users + USERS_LATER..users + 2 * USERS_LATER, beside_timers)?;
-    pass(&mut run, passing)?;
+    // The period lasts an hour, and the id window a quarter of one.
+    pass(&mut run, 2 * PERIOD_MS, passing)?;
     let (left, resident) = (run.book.counts().lineages, support::resident_bytes()? >> 20);
     eprintln!("  they are forgotten: {left} lineages, {resident} MiB resident");
     Ok((lineages, times))
+}
+
+/// The longest entry while customers sign up, and the longest in two months with a request of each.
+fn measure_customers(has_anchors: bool) -> Result<[Duration; 2], Box<dyn Error>> {
+    let every = if has_anchors { "month, starts_on: anchor" } else { "720h" };
+    let mut run = Run::under_plan(&format!(
+        "schema: admissionBudget.v1\nroutes: [{{ name: chat }}]\ntiers: {{ pro: {{}} }}\n\
+         limits: {{ month: {{ scope: tenant, unit: tokens, period: {{ limit: 100, every: {every} }} }} }}"
+    ))?;
+    let (mut signing_up, mut using) = (Vec::new(), Vec::new());
+    for customer in 0..CUSTOMERS {
+        let request = request(customer, 0)?;
+        let anchor = UtcTime::from_unix_ms(customer * MONTH_MS / CUSTOMERS).filter(|_| has_anchors);
+        let record =
+            Some(Arc::new(TenantRecord { tier: Some("pro".parse()?), anchor, ..TenantRecord::default() }));
+        let set = SetTenant {
+            tenant: request.tenant.clone(),
+            record,
+            expected_generation: None,
+            actor: "example".parse()?,
+        };
+        let limit = run.book.plan().and_then(|active| active.plan.limits.first()).ok_or("no limit")?;
+        let grant = Adjust {
+            id: AdjustmentId::from_key(Some(&request.tenant), "payment"),
+            lineage: Arc::new(LineageKey::of(limit, &request, &request.route, Lane::Enforced)),
+            labels: Default::default(),
+            epoch_start_ms: None,
+            what: if has_anchors { Adjustment::GrantLasting(5_000) } else { Adjustment::Grant(5_000) },
+            actor: set.actor.clone(),
+            reason: "bought".into(),
+        };
+        timed(&mut run, &[Command::SetTenant(set), Command::Adjust(Box::new(grant))], &mut signing_up)?;
+    }
+    for _ in 0..2 {
+        for first in (0..CUSTOMERS).step_by(USERS_AT_ONCE as usize) {
+            let reports = (first..CUSTOMERS.min(first + USERS_AT_ONCE)).map(|customer| {
+                let reserve = run.reserve(request(customer, 0)?);
+                Ok(Command::Report(Box::new(Report::new(reserve.id, reserve.request))))
+            });
+            let reports = reports.collect::<Result<Vec<_>, Box<dyn Error>>>()?;
+            in_entries(&mut run, &reports, &mut using)?;
+        }
+        pass(&mut run, MONTH_MS, &mut using)?;
+    }
+    Ok([signing_up, using].map(|times| times.into_iter().max().unwrap_or_default()))
 }
 
 fn count_long(times: &Times) -> usize {
@@ -221,6 +272,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     for users in sizes.chain([most]) {
         let (lineages, times) = measure(users)?;
         println!("{}", row(users, lineages, &times));
+    }
+    for (has_anchors, who) in [(false, "one period"), (true, "billing days and credits")] {
+        let [signing_up, using] = measure_customers(has_anchors)?;
+        println!("{CUSTOMERS} customers, {who}: {signing_up:.1?} to sign up, {using:.1?} afterwards");
     }
     Ok(())
 }

@@ -364,6 +364,8 @@ pub struct Credits {
     pub previous: Vec<Phase>,
     /// The start of that epoch, ms.
     pub previous_start_ms: u64,
+    /// How many of the credits that it has used or held were taken afterwards. So many do not return.
+    pub previous_taken: u128,
 }
 
 /// A part of an epoch in which the allowance was the same.

@@ -15,6 +15,8 @@ pub struct Credits {
     pub parts: Vec<Part>,
     /// The start and the parts of the previous epoch.
     pub previous: (u64, Vec<Part>),
+    /// What takes have asked for beyond the credits, up to what the previous epoch may return.
+    pub lacking: i128,
 }
 
 /// What the allowance and the credits pay of these parts.

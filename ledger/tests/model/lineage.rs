@@ -285,8 +285,10 @@ impl Balance {
     }
 
     fn change_credits(&mut self, amount: i128) {
-        let amount = amount.max(-self.credits_left());
+        let lacking = (-amount - self.credits_left()).max(0);
+        let amount = amount + lacking;
         if let Some(credits) = &mut self.credits {
+            credits.lacking = (credits.lacking + lacking).min(pay(&credits.previous.1).1);
             credits.bought += amount;
         }
         self.repay(self.owed().min(amount.max(0)));
@@ -318,6 +320,7 @@ impl Balance {
             bought: credits.bought - used,
             parts: Vec::new(),
             previous: (start, parts),
+            lacking: 0,
         });
     }
 
@@ -356,12 +359,13 @@ impl Balance {
     /// Repays debt with what has come back to an ended epoch. The rest may return credits.
     fn repay_late(&mut self, epoch: EpochKey, back: i128, booked: u64) {
         let amount = self.owed().min(back);
-        if let Some(Credits { bought, previous: (start, parts), .. }) = &mut self.credits
+        if let Some(Credits { bought, previous: (start, parts), lacking, .. }) = &mut self.credits
             && *start == epoch.1
         {
-            *bought += pay(parts).1;
+            let used = pay(parts).1;
             take_out(parts, booked, back - amount);
-            *bought -= pay(parts).1;
+            let gain = used - pay(parts).1 - *lacking;
+            (*bought, *lacking) = (*bought + gain.max(0), (-gain).max(0));
         }
         *self.overdraft.entry(epoch).or_default() -= amount;
         *self.late_repaid.entry(self.key()).or_default() += amount;

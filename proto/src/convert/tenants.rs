@@ -8,6 +8,7 @@ use holdfast_ledger::plan::{Override, Overrides, TenantRecord, UtcTime};
 
 use crate::field::{FieldError, name, optional_name, required};
 use crate::table::nested;
+use crate::times;
 use crate::v1;
 use crate::v1::limit_override::Rule;
 
@@ -52,8 +53,21 @@ impl TryFrom<&v1::TenantRecord> for TenantRecord {
     }
 }
 
-/// An instant as the anchor of a tenant.
-pub fn decode_anchor(unix_ms: u64) -> Result<UtcTime, FieldError> {
+/// Reads the anchor of a tenant as a person writes it: an instant, or a date for its midnight in UTC.
+pub fn parse_anchor(text: &str) -> Result<UtcTime, FieldError> {
+    if let Ok(anchor) = text.parse() {
+        return Ok(anchor);
+    }
+    let problem = |_| {
+        FieldError::new(
+            "anchor",
+            "must be a date such as 2027-01-31, or a time with its zone such as 2027-01-31T09:30:00Z",
+        )
+    };
+    decode_anchor(times::instant_ms(text).map_err(problem)?)
+}
+
+fn decode_anchor(unix_ms: u64) -> Result<UtcTime, FieldError> {
     UtcTime::from_unix_ms(unix_ms).ok_or_else(|| FieldError::new("anchor", "is after the year 9999"))
 }
 

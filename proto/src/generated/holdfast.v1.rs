@@ -19615,6 +19615,9 @@ pub struct StoredCredits {
     pub previous: ::prost::alloc::vec::Vec<StoredPhase>,
     #[prost(uint64, tag = "5")]
     pub previous_start_ms: u64,
+    /// So many credits of the previous epoch do not return.
+    #[prost(message, optional, tag = "6")]
+    pub previous_taken: ::core::option::Option<Wide>,
 }
 /// A part of an epoch in which the allowance was the same.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

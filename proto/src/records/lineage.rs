@@ -35,7 +35,7 @@ convert! {
         }
     }
     Shortfall <=> StoredShortfall { amount, refill_ms, full_ms }
-    Credits <=> StoredCredits { amount, phases, held_before, previous, previous_start_ms }
+    Credits <=> StoredCredits { amount, phases, held_before, previous, previous_start_ms, previous_taken }
     Phase <=> StoredPhase { until_ms, allowance, used }
     Boost <=> StoredBoost { id, amount, until_ms }
     // Without the labels.

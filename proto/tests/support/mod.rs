@@ -670,6 +670,7 @@ impl Random {
             held_before: self.0.random(),
             previous: self.list(3, phase),
             previous_start_ms: self.number(),
+            previous_taken: self.0.random(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use holdfast_client::{CloseError, v1};
 use holdfast_proto::convert::operators::checked_reason;
-use holdfast_proto::convert::tenants::decode_anchor;
+use holdfast_proto::convert::tenants::parse_anchor;
 use holdfast_proto::documents;
 use holdfast_proto::json::{Changed, ClosedTenant, Freeze, Instant, Labels, LimitAmount, override_in, value};
 use holdfast_proto::ledger::ids::TenantId;
@@ -151,7 +151,7 @@ pub(super) async fn set(
         .map(|(user, amounts)| Ok((name("user", &user)?, overrides(amounts, &plan)?)));
     let record = TenantRecord {
         tier: optional_name("tier", tier.as_deref())?,
-        anchor: read_anchor(anchor.as_deref())?,
+        anchor: anchor.as_deref().map(parse_anchor).transpose()?,
         overrides: overrides(limits.unwrap_or_default(), &plan)?,
         users: users.collect::<Result<_, Problem>>()?,
     };
@@ -177,7 +177,7 @@ pub(super) struct NewTier {
 pub(super) async fn set_tier(call: &Call, NewTier { tier, anchor }: NewTier) -> Answer<Changed> {
     let tenant: TenantId = call.parse_path_name("tenant")?;
     let tier = optional_name("tier", tier.as_deref())?;
-    let anchor = read_anchor(anchor.as_deref())?;
+    let anchor = anchor.as_deref().map(parse_anchor).transpose()?;
     let actor = call.actor()?;
     let plan = call.require_plan().await?;
     if let Some(refusal) = twins::find_record_refusal(&call.client, tenant.as_str(), &[]).await {
@@ -196,10 +196,6 @@ pub(super) async fn set_tier(call: &Call, NewTier { tier, anchor }: NewTier) -> 
     let mut warnings = effects::warn_of_tier(&call.client, &plan, tenant.as_str(), &record).await;
     warnings.extend(anchor.and(effects::warn_of_anchor(&plan, &record)));
     Ok(add_warnings(Changed::published(&answer), &warnings))
-}
-
-fn read_anchor(text: Option<&str>) -> Result<Option<plan::UtcTime>, Problem> {
-    Ok(fields::instant_ms("anchor", text)?.map(decode_anchor).transpose()?)
 }
 
 fn add_warnings(mut changed: Changed, warnings: &[String]) -> Changed {

@@ -18,6 +18,8 @@ pub(super) struct Credits {
     phases: Vec<Phase>,
     /// The start of the previous epoch, its first stretch, and its phases.
     previous: (u64, u32, Vec<Phase>),
+    /// What takes still claim of the credits that the previous epoch returns.
+    claimed: i128,
 }
 
 /// The usage of these phases that the allowance pays, and that credits pay.
@@ -96,8 +98,12 @@ impl Balance {
         let previous =
             if used > 0 { (self.epoch_start_ms, self.epoch_first, phases) } else { Default::default() };
         let credits = self.credits.take().filter(|credits| credits.amount > 0);
-        self.credits =
-            credits.map(|credits| Credits { amount: credits.amount - used, phases: Vec::new(), previous });
+        self.credits = credits.map(|credits| Credits {
+            amount: credits.amount - used,
+            phases: Vec::new(),
+            previous,
+            claimed: 0,
+        });
     }
 
     /// An operator grants credits, or takes them (negative).
@@ -106,8 +112,10 @@ impl Balance {
             self.credits.get_or_insert_default();
         }
         self.end_phase(now_ms);
-        let amount = amount.max(-self.unused_credits());
+        let missing = (-amount - self.unused_credits()).max(0);
+        let amount = amount + missing;
         if let Some(credits) = &mut self.credits {
+            credits.claimed = (credits.claimed + missing).min(split(&credits.previous.2).1);
             credits.amount += amount;
         }
         self.repay(amount.max(0));
@@ -130,12 +138,16 @@ impl Balance {
         returned: i128,
         booked_ms: u64,
     ) {
-        if let Some(Credits { amount, previous: (start_ms, stretch, phases), .. }) = &mut self.credits
+        if let Some(Credits { amount, previous: (start_ms, stretch, phases), claimed, .. }) =
+            &mut self.credits
             && is_previous(*start_ms, *stretch)
         {
-            *amount += split(phases).1;
+            let used = split(phases).1;
             take_usage(phases, booked_ms, returned);
-            *amount -= split(phases).1;
+            let freed = used - split(phases).1;
+            let kept = freed.min(*claimed);
+            *claimed -= kept;
+            *amount += freed - kept;
         }
     }
 }

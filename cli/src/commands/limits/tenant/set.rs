@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use holdfast_client::{CallError, Client};
 use holdfast_ledger::ids::{LimitId, TierId};
 use holdfast_ledger::plan::{Override, TenantRecord, UtcTime};
-use holdfast_proto::convert::tenants::decode_anchor;
+use holdfast_proto::convert::tenants::parse_anchor;
 use holdfast_proto::json;
 use holdfast_proto::{ErrorReason, v1};
 use holdfast_review::{gains, twins};
@@ -55,10 +55,6 @@ pub struct Args {
 
 /// The amount of an override as it was typed; `None`: unlimited.
 type OverrideArgument = Option<Amount>;
-
-fn parse_anchor(text: &str) -> Result<UtcTime, String> {
-    decode_anchor(parse::instant_ms(text)?).map_err(|error| error.to_string())
-}
 
 /// Replaces the whole record if a file is given. Otherwise changes only what the options name.
 pub async fn run(settings: &Settings, client: &Client, args: Args) -> Outcome {

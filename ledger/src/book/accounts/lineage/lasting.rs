@@ -70,8 +70,8 @@ impl Credits {
     }
 
     pub(crate) fn write(&self, out: &mut RowBytes) {
-        let Credits { amount, phases, held_before, previous, previous_start_ms } = self;
-        out.put_wide([*amount, *held_before]);
+        let Credits { amount, phases, held_before, previous, previous_start_ms, previous_taken } = self;
+        out.put_wide([*amount, *held_before, *previous_taken]);
         out.put_words([phases.len() as u64, previous.len() as u64, *previous_start_ms]);
         for Phase { until_ms, allowance, used } in phases.iter().chain(previous) {
             out.put_u64(*until_ms);
@@ -189,11 +189,13 @@ impl Lineage {
         }
     }
 
-    /// Removes unused credits, as many as there are.
+    /// Removes unused credits, as many as there are. Holds of the previous epoch may still return some, so the rest applies to them.
     pub(crate) fn take_credits(&mut self, amount: u128) {
         let taken = amount.min(self.unused_credits());
         if let Some(credits) = &mut self.credits {
             credits.amount.decrease(taken);
+            let may_return = Paid::from_phases(&credits.previous).credits;
+            credits.previous_taken = credits.previous_taken.plus(amount).minus(taken).min(may_return);
         }
         self.forfeit_surplus();
     }
@@ -219,10 +221,12 @@ impl Lineage {
     ) {
         let credits =
             self.credits.as_mut().filter(|credits| epoch_start_ms == Some(credits.previous_start_ms));
-        let Some(Credits { previous, .. }) = credits.map(Box::as_mut) else { return };
+        let Some(Credits { previous, previous_taken, .. }) = credits.map(Box::as_mut) else { return };
         let used_before = Paid::from_phases(previous).credits;
         lower_usage(previous, booked_at_ms, amount);
-        let returned = used_before.minus(Paid::from_phases(previous).credits);
+        let unused = used_before.minus(Paid::from_phases(previous).credits);
+        let returned = unused.saturating_sub(*previous_taken);
+        previous_taken.decrease(unused.minus(returned));
         if returned > 0 {
             self.add_to_credits(returned, sink);
         }
