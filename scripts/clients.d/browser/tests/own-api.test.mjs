@@ -91,6 +91,20 @@ test("an ordinary API has its own first steps, its unit and its tiers", async (c
   await admin.press("Set tier");
   await admin.sees("tier: free");
   await admin.sees("30 of 1,000 credits");
+
+  await admin.sees("billing day: 1 (UTC)");
+  await admin.press("Change billing day");
+  await admin.page.getByLabel("A period begins at").fill("2027-01-31T09:30");
+  await admin.press("Set billing day");
+  await admin.sees("billing day: 31 (UTC)");
+  await admin.press("Adjust month of acme");
+  await admin.find("combobox", "What").selectOption("grant lasting");
+  await admin.find("textbox", /^Amount/).fill("5000");
+  await admin.find("textbox", /^Reason/).fill("bought");
+  await admin.press("Book");
+  await admin.sees("5,000 never expire");
+  await admin.sees("30 of 6,000 credits");
+  await admin.inspects("own api subscription");
   await admin.leaves();
 });
 

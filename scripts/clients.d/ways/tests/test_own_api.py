@@ -1,11 +1,15 @@
 """Follows docs/guides/own-api.md in a shell. Only the ports differ, and the packages are installed already."""
 
+import csv
+import json
 import os
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 from pathlib import Path
 
 import httpx
@@ -38,6 +42,8 @@ class Reader:
         page = re.sub(r"\b(8080|3000)\b", lambda found: str(ports[found[0]]), PAGE)
         self.unread = dict(section.split("\n", 1) for section in re.split(r"\n##+ ", page) if "```" in section)
         self.folder = home / "renderer"
+        # Of servers that the shell's jobs have started.
+        self.pids: list[int] = []
         checkout = home / "checkout"
         checkout.mkdir()
         (checkout / "sdk").symlink_to(REPOSITORY / "sdk")
@@ -95,6 +101,10 @@ class Reader:
                     assert re.fullmatch(re.escape(shown.strip()).replace("…", ".*"), output), f"{command}\n{output}"
                     self.wait_for_settlements("acme")
 
+    def notify(self, status: int = 0, **event: object) -> str:
+        """Gives an event to the guide's handler of payments."""
+        return self.run(f"notify '{json.dumps(event)}' 2>&1", status)
+
     def wait_for_settlements(self, customer: str) -> None:
         """A middleware settles after the response."""
         url = f"{self.gateway}/api/quota/{customer}"
@@ -111,7 +121,7 @@ class Reader:
 
     def close(self) -> None:
         self._http.close()
-        self._shell.communicate("kill -9 $(jobs -p); wait\n", timeout=PATIENCE_S)
+        self._shell.communicate(f"kill -9 $(jobs -p) {' '.join(map(str, self.pids))}; wait\n", timeout=PATIENCE_S)
 
 
 @pytest.fixture
@@ -123,7 +133,6 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
 
 @pytest.mark.parametrize(("framework", "language"), [("FastAPI", "Python"), ("Express", "JavaScript")])
 def test_the_guide_works_as_written(reader: Reader, framework: str, language: str) -> None:
-    upgrade = re.findall(r"\$ (.*)", reader.unread[f"In {language}"])[0]
     for heading in ("Start Holdfast", "Create two keys", f"With {framework}", "Call it as a customer"):
         reader.follow(heading)
 
@@ -142,24 +151,16 @@ def test_the_guide_works_as_written(reader: Reader, framework: str, language: st
     reader.wait_for_settlements("beta")
     assert reader.call("beta-secret", "GET", "/billing").json()["remaining"] == 1000
 
-    for heading in (f"In {language}", "After the upgrade", "Change the plan"):
+    for heading in (f"In {language}", "Try it", "Change the plan"):
         reader.follow(heading)
-    sale = reader.unread.pop("Sell credits").replace("acme", "buyer")
-    if language == "Python":
-        grant = re.findall(r"client\.grant\(.*key=.*\)", sale)[0]
-        program = f'import holdfast; client = holdfast.Client(); payment_id = "pi_1"; {grant}'
-        interpreter = "venv/bin/python -c"
-    else:
-        grant = re.findall(r"`(await client\.grant.*?)`", sale)[0]
-        program = f'import {{ Client }} from "holdfast"; const client = new Client(); const paymentId = "pi_1"; {grant}'
-        interpreter = "node --input-type=module -e"
     for _ in range(2):
-        reader.run(f"HOLDFAST_API_KEY=$(cat payments.key) {interpreter} '{program}'")
+        reader.notify(type="pack", customer="buyer", credits=5000, id="pi_1")
     assert "6 000" in " ".join(reader.run("holdfast quota buyer").split())
     assert len(reader.unread) == 2, "only the other language's sections are left"
 
-    reader.run(upgrade.replace(" pro", " free"))
-    assert "operator" in reader.run(upgrade.replace("payments.key", "service.key") + " 2>&1", status=1)
+    reader.notify(type="subscription", customer="acme", tier="free")
+    reader.run("cp service.key payments.key")
+    assert "operator" in reader.notify(status=1, type="subscription", customer="acme", tier="pro")
     refusal = reader.call("acme-secret", "POST", "/render?pages=1")
     assert refusal.status_code == 429
     assert refusal.json()["detail"].endswith("upgrade at https://example.com/prices")
@@ -184,3 +185,74 @@ def test_a_customer_uses_all_its_slots_at_two_processes(reader: Reader, framewor
 
     with ThreadPoolExecutor(2) as workers:
         assert list(workers.map(work, [[first, reader.service], [reader.service, first]])) == [[200] * 24] * 2
+
+
+class Clock:
+    """The date of all programs that the reader starts from now on. It can jump ahead."""
+
+    def __init__(self, reader: Reader, folder: Path, start: str) -> None:
+        self._file = folder / "clock-offset"
+        self._file.write_bytes(bytes(8))
+        self.jump_to(start)
+        library = folder / "shifted-clock.so"
+        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("shifted_clock.c")], check=True)
+        reader.run(f"export LD_PRELOAD={library} CLOCK_OFFSET_FILE={self._file}")
+
+    def jump_to(self, date: str) -> None:
+        with self._file.open("r+b") as file:
+            file.write(int(datetime.fromisoformat(date).timestamp() - time.time()).to_bytes(8, sys.byteorder, signed=True))
+
+
+@pytest.mark.parametrize(("framework", "language"), [("FastAPI", "Python"), ("Express", "JavaScript")])
+def test_three_months_of_a_customer(reader: Reader, tmp_path: Path, framework: str, language: str) -> None:
+    clock = Clock(reader, tmp_path, "2031-01-31T10:00Z")
+    started = tmp_path / "started.json"
+    reader.run(f"holdfast dev --json --no-traffic --plan {REPOSITORY}/cli/plans/api.yaml --data ~/data > {started} &")
+    until("the cluster is ready", lambda: started.exists() and "\n" in started.read_text(), PATIENCE_S)
+    cluster = json.loads(started.read_text().splitlines()[0])
+    reader.pids += [node["pid"] for node in cluster["nodes"]] + [cluster["gateway"]["pid"]]
+    reader.gateway = f"http://{cluster['gateway']['addr']}"
+    reader.run("export HOLDFAST_ENDPOINTS=" + ",".join(node["client"] for node in cluster["nodes"]))
+    reader.follow("Create two keys")
+    reader.run(f"export HOLDFAST_URL={reader.gateway}")
+    for heading in (f"With {framework}", f"In {language}"):
+        reader.follow(heading)
+
+    def render(count: int) -> tuple[int, str]:
+        """Renders 12 pages for 30 credits, so many times. Returns what remains, and until when."""
+        for _ in range(count):
+            until("a request is served", lambda: reader.call("acme-secret", "POST", "/render?pages=12").is_success, PATIENCE_S)
+        reader.wait_for_settlements("acme")
+        billing = reader.call("acme-secret", "GET", "/billing").json()
+        return billing["remaining"], billing["resets"][:16]
+
+    def pass_to(date: str) -> None:
+        clock.jump_to(date)
+
+        def has_passed() -> bool:
+            status = json.loads(reader.run("holdfast clock accept >/dev/null 2>&1; holdfast status --json || true"))
+            times_ms = [member.get("clock_ms", 0) for member in status["members"]]
+            return max(times_ms) / 1000 > datetime.fromisoformat(date).timestamp() - 5
+
+        until(f"the ledger's time is {date}", has_passed, PATIENCE_S)
+
+    reader.notify(type="subscription", customer="acme", tier="free", start="2031-01-31T09:30:00Z")
+    assert render(33) == (10, "2031-02-28T09:30")
+    assert reader.call("acme-secret", "POST", "/render?pages=1").status_code == 429
+    reader.notify(type="pack", customer="acme", credits=5000, id="pay-1")
+    assert render(3) == (4_920, "2031-02-28T09:30")
+
+    pass_to("2031-02-28T09:31Z")
+    assert render(1) == (5_890, "2031-03-31T09:30")
+    reader.notify(type="subscription", customer="acme", tier="pro")
+    members = json.loads(reader.run("holdfast status --json"))["members"]
+    leader = next(member["id"] for member in members if member["role"] == "leader")
+    reader.run(f"kill -9 {next(node['pid'] for node in cluster['nodes'] if node['id'] == leader)}")
+    assert render(39) == (103_720, "2031-03-31T09:30")
+
+    pass_to("2031-03-31T09:31Z")
+    reader.notify(type="subscription", customer="acme", tier="free")
+    assert render(2) == (5_860, "2031-04-30T09:30")
+    report = reader.run("holdfast usage report --epoch-of month --by tenant --from 2031-01-01 --csv")
+    lines = [(line["epoch"][:16], line["tenant"], line["credits"]) for line in csv.DictReader(report.splitlines())]
+    assert lines == [("2031-01-01T00:00", "acme", "1080"), ("2031-02-28T09:30", "acme", "1200"), ("2031-03-31T09:30", "acme", "60")]
