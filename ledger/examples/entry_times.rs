@@ -218,16 +218,16 @@ fn measure_customers(has_anchors: bool) -> Result<[Duration; 2], Box<dyn Error>>
             actor: "example".parse()?,
         };
         let limit = run.book.plan().and_then(|active| active.plan.limits.first()).ok_or("no limit")?;
-        let grant = Adjust {
+        let adjust = Adjust {
             id: AdjustmentId::from_key(Some(&request.tenant), "payment"),
             lineage: Arc::new(LineageKey::of(limit, &request, &request.route, Lane::Enforced)),
             labels: Default::default(),
             epoch_start_ms: None,
-            what: if has_anchors { Adjustment::GrantLasting(5_000) } else { Adjustment::Grant(5_000) },
+            what: if has_anchors { Adjustment::GrantLasting(5_000) } else { Adjustment::Charge(1) },
             actor: set.actor.clone(),
             reason: "bought".into(),
         };
-        timed(&mut run, &[Command::SetTenant(set), Command::Adjust(Box::new(grant))], &mut signing_up)?;
+        timed(&mut run, &[Command::SetTenant(set), Command::Adjust(Box::new(adjust))], &mut signing_up)?;
     }
     for _ in 0..2 {
         for first in (0..CUSTOMERS).step_by(USERS_AT_ONCE as usize) {
