@@ -21,8 +21,8 @@ def test_an_answer_for_another_request_is_not_accepted(gateway: Gateway) -> None
         assert client.reserve("acme", "http").id != OTHER_ID
         gateway.answers = [{"body": {"id": OTHER_ID, "idempotency_key": key}} for key in ("other", "own")]
         assert client.reserve("acme", "http", key="own").receipt["idempotency_key"] == "own"
-        gateway.answers = [{"body": {"tenant": name, "limits": [], "used": int(name)}} for name in "87"]
-        assert client.balance(7).used == 7
+        gateway.answers = [{"body": {"tenant": name, "limits": [], "plan_tier": name}} for name in "87"]
+        assert client.balance(7).tier == "7"
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")

@@ -6,11 +6,14 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import AsyncMock
 
 import pytest
 from gateway import Document, Gateway, Got, refusal
 
 import holdfast
+from holdfast._calls import Answer, NoAnswer, Request, Send
+from holdfast._senders.joining import JoiningSender
 
 PATIENCE_S = 60
 
@@ -78,6 +81,17 @@ def test_calls_that_are_ready_together_travel_together(gateway: Gateway) -> None
 
     gateway.next_answer = answer  # type: ignore[method-assign]
     asyncio.run(reserve_all())
+
+
+def test_a_call_without_its_line_in_a_list_has_no_answer() -> None:
+    async def send_both() -> list[Answer | NoAnswer]:
+        sender = JoiningSender(AsyncMock(**{"send.return_value": Answer(200, {}, {})}))
+        step = Send(Request("reserve", "id", "PUT", "/v1/reservations/id"), 1, 1)
+        return await asyncio.gather(*(sender.send("http://gateway.internal", step) for _ in range(2)))
+
+    assert [isinstance(reply, NoAnswer) and reply.was_sent for reply in asyncio.run(send_both())] == [
+        True
+    ] * 2
 
 
 @pytest.mark.parametrize("variable", ["http_proxy", "ALL_PROXY"])

@@ -63,8 +63,9 @@ async function sendList(transport, base, calls) {
     };
     const end = await transport({ method: "POST", base, path: LIST_PATH, body: `[${calls.map(write).join()}]`, timeoutMs }, read);
     timers.forEach(clearTimeout);
-    // What has no answer of its own gets that of the list.
-    const outcome = "why" in end ? end : { ...end, document: end.status === 200 ? {} : objectOf(rest) };
+    // What has no answer of its own gets the failure of the list.
+    const noLine = { why: `the answer from ${base} has no line for this call`, wasSent: true };
+    const outcome = "why" in end ? end : end.status === 200 ? noLine : { ...end, document: objectOf(rest) };
     for (const { resume } of calls)
         resume(outcome);
 }

@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:https";
 import { test } from "node:test";
 import { Client } from "holdfast";
+import { sendJoined } from "../dist/joining.js";
 import { gateway, lost, rejected, silent } from "./gateway.mjs";
 
 test("calls that are ready together travel together, and each has its own outcome", async (t) => {
@@ -38,4 +39,10 @@ test("with a certificate that is refused, nothing was sent", async (t) => {
     const client = new Client(`https://127.0.0.1:${server.address().port}`, { deadlineMs: 10_000, warn: () => {}, ...options });
     await assert.rejects(client.reserve("acme", "http", {}), { name: "Unavailable", message: /certificate/ });
   }
+});
+
+test("a call without its line in a list has no answer", async () => {
+  const send = sendJoined(async () => ({ status: 200, headers: {} }));
+  const call = { method: "PUT", base: "http://gateway.internal", path: "/v1/reservations/id", body: "{}", timeoutMs: 1_000 };
+  for (const outcome of await Promise.all([send(call), send(call)])) assert.equal(outcome.wasSent, true);
 });

@@ -19,6 +19,7 @@ BODY_BYTES_MAX = 8_192
 """A longer body goes alone, so that no list is too large for the gateway."""
 
 TOO_LATE = NoAnswer("no answer from the gateway: TimeoutError", was_sent=True)
+NO_LINE = NoAnswer("the gateway's answer has no line for this call", was_sent=True)
 
 
 class _Waiting(NamedTuple):
@@ -88,7 +89,9 @@ class JoiningSender:
         finally:
             for timer in timers:
                 timer.cancel()
-            # What has no answer of its own gets that of the list.
+            # What has no answer of its own gets the failure of the list.
+            if isinstance(outcome, Answer) and outcome.status == 200:
+                outcome = NO_LINE
             for call in calls:
                 call.resume(outcome)
 
