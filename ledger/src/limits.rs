@@ -491,6 +491,12 @@ pub(crate) const REFUSING_PERCENT_MIN: u8 = 80;
 /// How long holds may fill a budget before its refusals have an event, ms. A route's shorter usage deadline counts instead.
 pub(crate) const HELD_FULL_MS_MAX: u64 = 5 * 60_000;
 
+/// How many balances with lasting credits a publish reads for each limit that it would lose.
+pub(crate) const CREDITED_READ_MAX: usize = 256;
+
+/// How many phases a balance with lasting credits keeps of one epoch. Beyond that, the oldest two become one.
+pub(crate) const PHASES_MAX: usize = 16;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -510,9 +516,3 @@ mod tests {
         assert_eq!(work(9), [256, 2_048, 128, 8_192]);
     }
 }
-
-/// How many balances with lasting credits a publish reads for each limit that it would lose.
-pub(crate) const CREDITED_READ_MAX: usize = 256;
-
-/// How many phases a balance with lasting credits keeps of one epoch. Beyond that, the oldest two become one.
-pub(crate) const PHASES_MAX: usize = 16;

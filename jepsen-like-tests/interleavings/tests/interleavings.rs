@@ -8,9 +8,9 @@ use holdfast_interleavings::run::run_with;
 use holdfast_interleavings::{Options, run};
 
 #[test]
-fn a_thousand_worlds() {
+fn over_a_thousand_worlds() {
     let options =
-        Options { seed: 11, count: holdfast_seeds::below(1_000).end, threads: 2, until_found: false };
+        Options { seed: 11, count: holdfast_seeds::below(1_300).end, threads: 2, until_found: false };
     let report = run(&options, |_| {});
     let found: Vec<_> = report
         .failing

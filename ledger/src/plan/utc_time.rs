@@ -155,18 +155,17 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::arithmetic_side_effects)]
 
     use jiff::{Timestamp, ToSpan, tz::TimeZone};
-    use rand::{RngExt, SeedableRng};
 
     use super::*;
 
     #[test]
     fn dates_are_those_of_a_calendar_library() {
-        let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(1);
-        for _ in 0..20_000 {
-            let anchor = Timestamp::from_second(random.random_range(0..250_000_000_000)).unwrap();
+        for step in 0..20_000 {
+            // Some 144 days apart, so that they meet all days and times of the year.
+            let anchor = Timestamp::from_second(step * 12_470_003).unwrap();
             let anchor_ms = anchor.as_millisecond() as u64;
             assert_eq!(UtcTime::from_unix_ms(anchor_ms + 999).unwrap().to_string(), anchor.to_string());
-            let (months, count) = ([1, 12][random.random_range(0..2)], random.random_range(-50..50));
+            let (months, count) = (if step % 2 == 0 { 1 } else { 12 }, step % 101 - 50);
             let date = anchor
                 .to_zoned_datetime(TimeZone::UTC)
                 .checked_add((i64::from(months) * count).months())

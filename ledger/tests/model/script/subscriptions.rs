@@ -15,9 +15,10 @@ pub fn has_months(shape: u64) -> bool {
 /// A plan with the routes of `document`, and with limits of its own.
 pub fn replace_limits(document: &str, shape: u64, variant: u8, scale: Scale) -> String {
     let mut random = ChaCha8Rng::seed_from_u64(shape.rotate_left(17).wrapping_add(u64::from(variant)));
-    let periods = match has_months(shape) {
-        true => ["month, starts_on: anchor", "year, starts_on: anchor", "864000s"],
-        false => ["20s", "7s", "60s"],
+    let periods = if has_months(shape) {
+        ["month, starts_on: anchor", "year, starts_on: anchor", "864000s"]
+    } else {
+        ["20s", "7s", "60s"]
     };
     let mut rule = |scope: &str, most| {
         let every = periods[random.random_range(0..8_usize).saturating_sub(5)];

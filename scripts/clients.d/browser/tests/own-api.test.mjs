@@ -34,6 +34,8 @@ async function visits(admin, view, title, ...dialogs) {
   await readsNoLlmWords(admin);
   for (const name of dialogs) {
     await admin.press(name);
+    // This dialog opens only after a request.
+    if (name === "Refund") await admin.page.getByRole("dialog").waitFor();
     await admin.arrives(title);
     await readsNoLlmWords(admin);
     await admin.page.keyboard.press("Escape");
