@@ -73,7 +73,7 @@ pub(crate) use rewrite::{OVERRIDING_BOUND, lower_completion};
 pub use rewrite::{ask_for_usage, bound_completion, degrade};
 pub use size::tokens_of_text;
 pub(crate) use spec::{Api, BuiltInPath, ErrorFacts, PathKind, Prospect, QuotaReset};
-pub(crate) use stored::{IdFields, LinkedPrompt, Links};
+pub(crate) use stored::{IdFields, LinkedPrompt};
 pub use stream::Seen;
 pub use usage::Usage;
 pub(crate) use verdict::{ExpectedFormat, Verdict};

@@ -31,8 +31,6 @@ const ITEM_CONTENTS: [&str; 5] = ["content", "encrypted_content", "output", "arg
 const DOCUMENT_ENDINGS: [&str; 14] =
     ["pdf", "txt", "md", "csv", "docx", "xlsx", "pptx", "mp3", "m4a", "wav", "ogg", "mp4", "mov", "webm"];
 
-const PICTURE_ENDINGS: [&str; 9] = ["png", "jpg", "jpeg", "gif", "webp", "heic", "heif", "avif", "bmp"];
-
 /// Levels of objects and lists that are searched. No API has a file below the eighth.
 const DEPTH_MAX: usize = 16;
 
@@ -77,25 +75,18 @@ impl<'a> Member<'a, '_> {
         }
     }
 
-    fn read_address(&self) -> Option<String> {
-        let address = serde_json::from_str::<String>(self.value).ok()?;
-        (address.contains("://") && !address.starts_with("data:")).then_some(address)
-    }
-
     /// Whether it names a file by its id or its address, other than a picture.
     fn links_document(&self) -> bool {
+        let read_address = || {
+            let address = serde_json::from_str::<String>(self.value).ok()?;
+            (address.contains("://") && !address.starts_with("data:")).then_some(address)
+        };
         if is_picture_address_member(self.parent, self.key) {
-            return self.read_address().is_some_and(|address| may_be_document(&address));
+            return read_address().is_some_and(|address| has_document_ending(&address));
         }
         let is_id = FILE_IDS.contains(&self.key) && self.value.starts_with('"');
         !self.is_in_picture
-            && (is_id || (is_address_member(self.parent, self.key) && self.read_address().is_some()))
-    }
-
-    /// Whether it stands in the place of a picture, with an address that does not look like one.
-    fn links_unclear_picture(&self) -> bool {
-        is_picture_address_member(self.parent, self.key)
-            && self.read_address().is_some_and(|address| !is_picture_file(&address))
+            && (is_id || (is_address_member(self.parent, self.key) && read_address().is_some()))
     }
 
     /// Whether it names content that the provider fetches, other than a picture.
@@ -115,20 +106,10 @@ impl<'a> Member<'a, '_> {
     }
 }
 
-fn has_ending(name: &str, known: &[&str]) -> bool {
-    name.rsplit_once('.')
-        .is_some_and(|(_, ending)| known.iter().any(|known| ending.eq_ignore_ascii_case(known)))
-}
-
 /// A provider may go by the end of the path, or by the end of the whole address.
-fn may_be_document(address: &str) -> bool {
-    address.split(['?', '#', ';']).any(|part| has_ending(part, &DOCUMENT_ENDINGS))
-}
-
-/// Only the path counts. A server ignores what it does not need of the rest, so a caller could add any ending there.
-fn is_picture_file(address: &str) -> bool {
-    let path = address.split(['?', '#', ';']).next().and_then(|front| front.splitn(4, '/').nth(3));
-    path.is_some_and(|path| has_ending(path, &PICTURE_ENDINGS))
+fn has_document_ending(address: &str) -> bool {
+    let mut endings = address.split(['?', '#']).filter_map(|part| part.rsplit_once('.'));
+    endings.any(|(_, ending)| DOCUMENT_ENDINGS.iter().any(|known| ending.eq_ignore_ascii_case(known)))
 }
 
 impl Body {
@@ -197,34 +178,22 @@ pub(crate) enum LinkedPrompt {
     Unknown,
 }
 
-/// What a request's body links to.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Links {
-    pub(crate) prompt: LinkedPrompt,
-    /// The address of a picture does not show what it is. It may be a document, if the provider accepts one in that place.
-    pub(crate) has_unclear_picture: bool,
-}
-
-impl Links {
+impl LinkedPrompt {
     /// The files of the provider's own tools do not count: a tool reads only parts of them.
-    pub(crate) fn from_body(form: Form, body: &Body) -> Links {
+    pub(crate) fn from_body(form: Form, body: &Body) -> LinkedPrompt {
         let spec = form.spec();
         let mut is_unknown = spec.is_stored && body.raw("conversation").is_some();
-        let mut has_unclear_picture = false;
         for field in spec.prompt_fields.iter().filter(|field| **field != "tools" && body.may_link_file(field))
         {
-            body.walk(field, |member| {
-                is_unknown |= member.links_document();
-                has_unclear_picture |= member.links_unclear_picture();
-            });
+            body.walk(field, |member| is_unknown |= member.links_document());
+        }
+        if is_unknown {
+            return LinkedPrompt::Unknown;
         }
         let written = spec.previous_answer.and_then(|path| body.find_raw_values(path).last());
-        let prompt = match written.and_then(|id| serde_json::from_str(id).ok()) {
-            _ if is_unknown => LinkedPrompt::Unknown,
-            Some(id) => LinkedPrompt::Answer(id),
-            None => LinkedPrompt::Nothing,
-        };
-        Links { prompt, has_unclear_picture }
+        written
+            .and_then(|id| serde_json::from_str(id).ok())
+            .map_or(LinkedPrompt::Nothing, LinkedPrompt::Answer)
     }
 }
 

@@ -201,11 +201,6 @@ impl Upstream {
         self.takes.takes_model(model)
     }
 
-    /// Whether the provider is known to refuse a document in the place of a picture.
-    pub(crate) fn takes_only_pictures(&self) -> bool {
-        matches!(self.provider, Some("openai" | "azure.ai.openai" | "anthropic" | "x_ai"))
-    }
-
     /// Sends a request of a tenant. Returns as soon as the head of the answer is there. `request_api` is the API of the request.
     pub(crate) async fn send(
         &self,

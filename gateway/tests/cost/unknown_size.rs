@@ -101,16 +101,12 @@ async fn a_burst_of_linked_prompts_exceeds_its_budget_by_at_most_one() {
     let by_url = json!([{"role": "user", "content": [{"type": "input_file", "file_url": "https://files.internal/a.pdf"}]}]);
     let document =
         json!({"type": "document", "source": {"type": "url", "url": "https://files.internal/a.pdf"}});
-    let as_picture = |path: &str| {
-        let picture =
-            json!({"type": "image_url", "image_url": {"url": format!("https://files.internal/{path}")}});
-        json!({"messages": [{"role": "user", "content": [picture]}], "max_tokens": 100})
-    };
+    let picture = json!({"type": "image_url", "image_url": {"url": "https://files.internal/a.PDF?signed=1"}});
     for (path, mut body) in [
-        (CHAT, as_picture("a.PDF?signed=1")),
-        (CHAT, as_picture("download/7")),
-        (CHAT, as_picture("get?f=a.png")),
-        (CHAT, as_picture("7;.png")),
+        (
+            "/v1/chat/completions",
+            json!({"messages": [{"role": "user", "content": [picture]}], "max_tokens": 100}),
+        ),
         (RESPONSES, json!({"input": by_url, "max_output_tokens": 100})),
         ("/v1/messages", json!({"messages": [{"role": "user", "content": [document]}], "max_tokens": 100})),
     ] {
@@ -145,9 +141,14 @@ async fn a_stored_response_counts_with_its_real_size_at_both_gateways() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pictures_and_dry_runs_hold_their_estimate() {
-    let picture = json!([{"type": "image_url", "image_url": {"url": "https://files.internal/a.png"}}]);
+    let with_picture = |path: &str| {
+        let picture =
+            json!({"type": "image_url", "image_url": {"url": format!("https://files.internal/{path}")}});
+        json!({"messages": [{"role": "user", "content": [picture]}], "max_tokens": 100})
+    };
     for (route, path, mut body) in [
-        ("", CHAT, json!({"messages": [{"role": "user", "content": picture}], "max_tokens": 100})),
+        ("", CHAT, with_picture("a.png")),
+        ("", CHAT, with_picture("photo-7?width=400")),
         ("    rollout: shadow\n", CHAT, chat(json!({}))),
     ] {
         let world = World::new(&write_plan(route, 1, "")).await;

@@ -62,7 +62,6 @@ async fn a_line_that_names_stored_content_needs_the_longest_prompt_of_its_model(
         json!({"input": [{"type": "item_reference", "id": earlier.document()["output"][0]["id"]}]}),
         json!({"tools": [{"type": "file_search", "vector_store_ids": ["vs_1"]}]}),
         part(json!({"type": "input_file", "file_url": "https://files.internal/a.pdf"})),
-        part(json!({"type": "input_image", "image_url": "https://files.internal/a"})),
     ] {
         let refused = batch(&gateways, "/v1/responses", &[line(json!({})), line(named)]).await;
         assert_refused(&refused, 400, "has no input_max");

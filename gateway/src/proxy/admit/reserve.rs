@@ -104,13 +104,7 @@ impl RoutedRequest {
         if RequestExtras::lacks_container_size(&self.incoming.parsed.prices.assumed) {
             Box::pin(self.learn_container_size(first)).await;
         }
-        let links = &mut self.incoming.parsed.links;
-        if links.has_unclear_picture
-            && !self.candidates.iter().all(|candidate| candidate.upstream.takes_only_pictures())
-        {
-            links.prompt = LinkedPrompt::Unknown;
-        }
-        if let LinkedPrompt::Answer(_) = links.prompt {
+        if let LinkedPrompt::Answer(_) = self.incoming.parsed.linked {
             Box::pin(self.learn_stored_size(first)).await;
         }
         self.restore_address();
@@ -182,7 +176,7 @@ impl RoutedRequest {
 
     async fn learn_stored_size(&mut self, candidate: &Candidate) {
         let IncomingRequest { head, request, parsed, policy, .. } = &mut self.incoming;
-        let LinkedPrompt::Answer(id) = &parsed.links.prompt else { return };
+        let LinkedPrompt::Answer(id) = &parsed.linked else { return };
         if !policy.holds_worst_case(&candidate.group.ledger_names.clone().give_to(request.clone())) {
             return;
         }
@@ -190,7 +184,7 @@ impl RoutedRequest {
         let tokens =
             find_stored_tokens(sizes, &candidate.upstream, &request.tenant, (parsed.form, &head.uri), id)
                 .await;
-        parsed.links.prompt = tokens.map_or(LinkedPrompt::Unknown, LinkedPrompt::Tokens);
+        parsed.linked = tokens.map_or(LinkedPrompt::Unknown, LinkedPrompt::Tokens);
     }
 
     /// The parsed request with the models of a group. The original stays, since the request may have to reserve again.

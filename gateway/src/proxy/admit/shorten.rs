@@ -103,7 +103,7 @@ pub(super) fn explain_refusal(
 
 /// Why a request of unknown size needs more of a budget than it will probably use, as text for the caller.
 fn worst_case_help(parsed: &ParsedRequest) -> String {
-    match (&parsed.links.prompt, parsed.form.bound_fields().last()) {
+    match (&parsed.linked, parsed.form.bound_fields().last()) {
         (LinkedPrompt::Nothing | LinkedPrompt::Tokens(_), Some(field)) if !parsed.is_bounded => {
             format!("the request names no {field}, so it needs room for a long answer; send {field} with the length that you need")
         }

@@ -66,7 +66,7 @@ impl RoutedRequest {
     pub(crate) fn find_largest_size(&self, group: &Group, parsed: &ParsedRequest) -> Option<LargestSize> {
         let is_open_ended =
             parsed.estimate.choices > 0 && !(parsed.is_bounded || parsed.is_bounded_after_change);
-        if parsed.media.is_some() || (!is_open_ended && parsed.links.prompt == LinkedPrompt::Nothing) {
+        if parsed.media.is_some() || (!is_open_ended && parsed.linked == LinkedPrompt::Nothing) {
             return None;
         }
         let find_longest = |find: fn(&Policy, &str) -> Option<u64>| {
@@ -77,7 +77,7 @@ impl RoutedRequest {
             lengths.map(|length| length.unwrap_or(ASSUMED_TOKENS_MAX)).max().unwrap_or(ASSUMED_TOKENS_MAX)
         };
         let own = parsed.estimate.prompt;
-        let prompt = match parsed.links.prompt {
+        let prompt = match parsed.linked {
             LinkedPrompt::Nothing => own,
             LinkedPrompt::Tokens(stored) => own.saturating_add(stored),
             LinkedPrompt::Answer(_) | LinkedPrompt::Unknown => {

@@ -15,7 +15,7 @@ use super::{azure, labels};
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::identity::Identity;
-use crate::llm::{Api, Links, Multipart, vertex};
+use crate::llm::{Api, LinkedPrompt, Multipart, vertex};
 use crate::proxy::request::media;
 use crate::proxy::request::owner::Owner;
 use crate::proxy::request::parsed::ParsedRequest;
@@ -139,7 +139,7 @@ impl RawRequest {
         // Check that the ids of stored objects belong to the caller, and replace them with the provider's ids.
         store.ids.claim(&mut ids, (&tenant, api), &mut parsed, counts_tokens(head.uri.path()))?;
         if let (Some(body), None) = (&parsed.body, &parsed.media) {
-            parsed.links = Links::from_body(parsed.form, body);
+            parsed.linked = LinkedPrompt::from_body(parsed.form, body);
         }
 
         // Make the request for the ledger.

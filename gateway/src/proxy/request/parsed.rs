@@ -12,8 +12,8 @@ use super::owner::Owner;
 use super::prices::Prices;
 use crate::answer::{ErrorAnswer, refuse_key_as_model};
 use crate::llm::{
-    Body, BodyError, Estimate, Form, Links, Media, Multipart, OVERRIDING_BOUND, PromptTraits, RequestExtras,
-    bound_completion, bound_of, estimate,
+    Body, BodyError, Estimate, Form, LinkedPrompt, Media, Multipart, OVERRIDING_BOUND, PromptTraits,
+    RequestExtras, bound_completion, bound_of, estimate,
 };
 
 /// What a request asks for.
@@ -40,7 +40,7 @@ pub(crate) struct ParsedRequest {
     pub(crate) is_bounded_after_change: bool,
     /// The maximum of each completion that the gateway adds because a budget is crowded. The estimate does not follow it.
     pub(crate) added_maximum: Option<u64>,
-    pub(crate) links: Links,
+    pub(crate) linked: LinkedPrompt,
     /// The fewest tokens per completion that the caller accepts, if it said so.
     pub(crate) least: Option<u64>,
     /// The options and quantities that the request may use. The hold pays for them.
@@ -76,7 +76,7 @@ impl ParsedRequest {
             has_default_bound: false,
             is_bounded_after_change: false,
             added_maximum: None,
-            links: Links::default(),
+            linked: LinkedPrompt::Nothing,
             least: None,
             requested: Metered::default(),
             container_gigabytes: None,
@@ -150,7 +150,7 @@ impl ParsedRequest {
             has_default_bound,
             is_bounded_after_change: false,
             added_maximum: None,
-            links: Links::default(),
+            linked: LinkedPrompt::Nothing,
             least,
         })
     }

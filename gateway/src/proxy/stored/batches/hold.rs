@@ -9,7 +9,7 @@ use holdfast_proto::ledger::plan::{Metered, Price};
 use super::AdmissionContext;
 use super::lines::{Lines, add_line_number};
 use crate::answer::{ErrorAnswer, format_for_message};
-use crate::llm::{BATCH_TIER, BatchRequests, Body, Estimate, Links, PathKind};
+use crate::llm::{BATCH_TIER, BatchRequests, Estimate, PathKind};
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::request::{media, prices};
 use crate::proxy::usage::batch_hold::BatchHold;
@@ -54,12 +54,9 @@ impl BatchHold {
             line.other_models = line.other_models.iter().map(provider_name).collect();
             let price = find_prices(policy, request, &mut line, &store.services.config.requests);
             let price = price.map_err(add_line_number(at))?;
-            let is_unmeasured = |body: &Body| {
-                body.names_unseen_content(lines.batches.api)
-                    || (!upstream.takes_only_pictures()
-                        && Links::from_body(line.form, body).has_unclear_picture)
-            };
-            if line.media.is_none() && line.body.as_ref().is_some_and(is_unmeasured) {
+            if line.media.is_none()
+                && line.body.as_ref().is_some_and(|body| body.names_unseen_content(lines.batches.api))
+            {
                 line.estimate.prompt =
                     input_max(&line, policy).map_err(add_line_number(at))?.max(line.estimate.prompt);
             }
