@@ -282,3 +282,40 @@ async fn a_correction_at_the_ledger_includes_the_units_that_were_not_held() {
     }
     world.audit().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unheld_units_that_arrive_after_a_refund_or_a_correction_are_not_booked() {
+    let world = World::new(&plan("", TOKENS)).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    // The ledger has the settlement. Its report arrives when the settlement is repeated, as it does from a journal.
+    let settle_without_report = async || {
+        let id = new_id(&world);
+        let body = json!({"route": "chat", "amounts": {"requests": 1}, "start": {}});
+        with(200, &reserve(&gateway, "acme", id, body).await);
+        with(200, &post(&gateway, "acme", id, "settle", json!({"used": {}, "estimated": true})).await);
+        id
+    };
+    let estimate = json!({"used": {"tokens": 500}, "estimated": true});
+
+    let id = settle_without_report().await;
+    with(200, &post(&gateway, "acme", id, "correct", json!({"used": {"tokens": 0}})).await);
+    with(409, &post(&gateway, "acme", id, "settle", estimate.clone()).await);
+    assert_eq!(world.used("acme", "tokens").await, 0);
+
+    for (amounts, booked) in [(Amounts::NONE, 0), (Amounts::NONE.with(Unit::Requests, 1), 500)] {
+        let id = settle_without_report().await;
+        let request = v1::ReverseRequest {
+            id: new_id(&world).to_string(),
+            booking: id.to_string(),
+            amounts: Some(amounts.into()),
+            actor: "ops".into(),
+            reason: "failed".into(),
+        };
+        world.ledger.reverse(request).await.unwrap();
+        for _ in 0..2 {
+            with(200, &post(&gateway, "acme", id, "settle", estimate.clone()).await);
+        }
+        assert_eq!(world.used("acme", "tokens").await, booked);
+    }
+    world.audit().await;
+}

@@ -6,7 +6,7 @@
 //!
 //! A report with a [late key](Report::late_key) books what its reservation has not held. It shares that reservation's fate: if the
 //! settlement is an estimate, so is the report. It is booked under the reservation's [late id](Report::late_id), where a correction
-//! and a refund find it.
+//! and a refund find it. If it arrives after the whole request was refunded, it books nothing.
 
 use std::sync::Arc;
 
@@ -43,14 +43,18 @@ impl Book {
         let settled = continued.filter(|row| {
             late_id.is_some() && row.ended.is_some() && row.operation.is_some() && !row.is_run_by_gateway()
         });
+        let is_refunded = late_id.is_some() && continued_id.is_some_and(|id| self.is_wholly_refunded(id));
         match self.find_by_id_or_key(&reserve) {
+            Some(IdRow::Reservation(row_index)) if is_refunded && self.is_report_of(row_index, report) => {
+                return Ok(CommandOutcome::Reservation(row_index));
+            }
             Some(IdRow::Reservation(row_index)) if settled.is_some() => {
                 return self.repeat_rest(row_index, report);
             }
             Some(found) => return self.repeat_reserve(found, &reserve, false),
             None => {}
         }
-        let mut used = report.used();
+        let mut used = if is_refunded { Amounts::NONE } else { report.used() };
         let estimated = settled.filter(|row| row.estimate() == Some(&Estimate::default()));
         if let Some(settled) = &estimated {
             // The correction may state a unit that the estimate lacks.
@@ -93,11 +97,19 @@ impl Book {
         let has_same_usage = row.ended.as_ref().is_some_and(|ended| {
             corrected_amounts(&row, &ended.actual, &request.amounts) == Ok(ended.actual)
         });
-        if has_same_usage && is_report(&row) && is_of_subject(&row, &request.tenant, request.user.as_ref()) {
+        if has_same_usage && self.is_report_of(row_index, report) {
             Ok(CommandOutcome::Reservation(row_index))
         } else {
             Err(Refusal::Conflict { state: self.current_state(&row) })
         }
+    }
+
+    /// Whether a row is a report of the same subject.
+    fn is_report_of(&self, row_index: u32, Report { request, .. }: &Report) -> bool {
+        let found = self.require_reservation(self.reservations.get(row_index).id);
+        found.is_ok_and(|(_, row)| {
+            is_report(&row) && is_of_subject(&row, &request.tenant, request.user.as_ref())
+        })
     }
 
     fn report_on_path(

@@ -9,6 +9,7 @@ use crate::book::{Book, amount};
 use crate::dispute::{ResolveDispute, Verdict};
 use crate::event::{Act, EventKind};
 use crate::exact::Exact;
+use crate::ids::ReservationId;
 use crate::limits::REVERSALS_IN_PART_MAX;
 use crate::record::{Leg, LimitKind};
 use crate::rules::REFUND_EFFECTS;
@@ -65,6 +66,11 @@ impl Book {
             Some(known) => (known.asked != reverse.amounts).then_some(Refusal::AdjustmentConflict),
             None => self.compute_next_reversal(reverse, parts).err(),
         }
+    }
+
+    /// Whether a refund has asked for all that was left of a booking, and not for certain amounts.
+    pub(super) fn is_wholly_refunded(&self, id: ReservationId) -> bool {
+        self.reversals.get(&id).is_some_and(|known| known.parts.iter().any(|part| part.asked.is_empty()))
     }
 
     fn has_own_dispute(&self, booking: &Recorded) -> bool {

@@ -315,6 +315,9 @@ async fn correct(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer
         corrected = call.ask(client.correct_by_id(id, used.0, &details)).await;
     }
     let decided = corrected.map_err(from_call_error)?;
+    if let Done::Receipt(receipt) = &decided.done {
+        unheld = unheld.or_else(|| Unheld::for_unused(receipt, &used.0));
+    }
     call.report_unheld(&decided, owner.original, unheld).await?;
     tracing::debug!(%id, reason, "a caller has corrected its settlement");
     Ok(call.answer(&decided))

@@ -236,6 +236,6 @@ impl Reports {
     }
 }
 
-fn has_usage(amounts: &Amounts) -> bool {
+pub(super) fn has_usage(amounts: &Amounts) -> bool {
     amounts.iter().any(|(_, amount)| amount > 0)
 }

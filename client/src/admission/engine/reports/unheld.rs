@@ -5,7 +5,7 @@ use holdfast_ceiling::Full;
 use holdfast_proto::ledger::command::Report;
 use holdfast_proto::ledger::command::Request;
 
-use super::settling::Progress;
+use super::settling::{Progress, has_usage};
 use super::{LostUsage, Origin, Reports, UsageReport};
 use crate::core::wallet::take_unheld;
 use crate::usage::Details;
@@ -31,6 +31,18 @@ impl Unheld {
         let details = if has_tokens { std::mem::replace(details, Details::NONE) } else { Details::NONE };
         Some(Unheld { used, details, id })
     }
+
+    /// An empty report, if a correction says that such a unit was not used. The estimate's report may still wait in a journal.
+    /// The empty one takes its key, so that the estimate is not booked after the correction.
+    pub fn for_unused(corrected: &Receipt, stated: &Amounts) -> Option<Unheld> {
+        let is_unused = |unit| stated.get(unit) == Some(0) && corrected.reserved.get(unit).is_none();
+        let is_estimate = corrected.extras.as_ref().is_some_and(|extras| extras.estimate.is_some());
+        (is_estimate && [Unit::Tokens, Unit::Micros].into_iter().any(is_unused)).then(|| Unheld {
+            used: Amounts::NONE.with(Unit::Requests, 0),
+            details: Details::NONE,
+            id: corrected.id,
+        })
+    }
 }
 
 impl Reports {
@@ -46,6 +58,8 @@ impl Reports {
     ) -> Result<bool, CallError> {
         match self.report_for_receipt(receipt, original, used, Origin::CallerOverrun, &details).await {
             Ok(progress) => Ok(!matches!(progress, Progress::Waiting)),
+            // The ledger had the estimate's report already, and has corrected it.
+            Err(_) if !has_usage(&used) => Ok(true),
             Err(error) if error.reason() == Some(ErrorReason::Conflict) => Err(error),
             Err(error) => {
                 let (id, tenant) = (Some(receipt.id.to_string()), Some(&receipt.hold.subject.tenant));
