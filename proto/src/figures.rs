@@ -4,7 +4,7 @@
 use holdfast_ledger::answer::Reason;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::plan::{
-    Level, Limit, Metered, Override, Period, Plan, Price, Rule, TenantRecord, TokenClasses, at_this_pace_ms,
+    Level, Limit, Metered, Override, Period, Plan, Price, Rule, TenantRecord, TokenClasses, runs_out_ms,
 };
 use holdfast_ledger::unit::{Amounts, Unit};
 
@@ -226,13 +226,16 @@ pub fn main_line<'a>(rows: impl Iterator<Item = &'a v1::QuotaLine> + Clone) -> O
     })
 }
 
-/// When a total is used up if its usage goes on as in the epoch so far. `None`: it lasts until its reset, or it has no reset or no
-/// amount.
+/// When a total is used up if its usage goes on as in the epoch so far. `None`: it lasts until its reset, it has no reset or no
+/// amount, or it is too early to tell.
 pub fn used_up_at_ms(row: &v1::QuotaLine, now_ms: u64) -> Option<u64> {
     let start_ms = row.epoch_start_ms?;
     let reset_ms = row.reset_at_ms?;
     let remaining = row.remaining?;
-    at_this_pace_ms(row.used.saturating_add(row.held), remaining, start_ms..reset_ms, now_ms)
+    if remaining == 0 {
+        return (now_ms < reset_ms).then_some(now_ms);
+    }
+    runs_out_ms(row.used.saturating_add(row.held), remaining, start_ms..reset_ms, now_ms)
 }
 
 /// Adds the cost of a request's tokens. `prompt` of them are input, the others output. False: the request names money itself, or
@@ -362,6 +365,7 @@ mod tests {
         };
         assert_eq!(used_up_at_ms(&row, 5_000), Some(11_000));
         assert_eq!(used_up_at_ms(&v1::QuotaLine { remaining: Some(0), ..row.clone() }, 5_000), Some(5_000));
+        assert_eq!(used_up_at_ms(&row, 1_999), None);
         for lasts in [
             v1::QuotaLine { reset_at_ms: Some(11_000), ..row.clone() },
             v1::QuotaLine { remaining: Some(u64::MAX), ..row.clone() },

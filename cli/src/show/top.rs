@@ -1,5 +1,6 @@
 //! Formats a result of `holdfast top`: the tenants, users or other subjects that have used the most of a limit.
 
+use holdfast_ledger::plan::is_too_early_to_forecast;
 use holdfast_ledger::plan::{Level, Limit};
 use holdfast_proto::figures::used_up_at_ms;
 use holdfast_proto::json;
@@ -80,7 +81,7 @@ pub fn top_text(limit: &Limit, top: &v1::ListTopResponse, money: &Money) -> Stri
             match used_up_at_ms(&quota, top.at_ms) {
                 Some(at_ms) if at_ms <= top.at_ms => "now".to_owned(),
                 Some(at_ms) => until(at_ms),
-                None if is_total_with_reset(&quota) => "after the reset".to_owned(),
+                None if has_forecast(&quota, top.at_ms) => "after the reset".to_owned(),
                 None => String::new(),
             },
             quota.reset_at_ms.map_or_else(String::new, until),
@@ -89,8 +90,9 @@ pub fn top_text(limit: &Limit, top: &v1::ListTopResponse, money: &Money) -> Stri
     text + &rows.text()
 }
 
-fn is_total_with_reset(quota: &v1::QuotaLine) -> bool {
-    quota.epoch_start_ms.is_some() && quota.reset_at_ms.is_some() && quota.remaining.is_some()
+fn has_forecast(quota: &v1::QuotaLine, now_ms: u64) -> bool {
+    let (Some(start_ms), Some(reset_ms)) = (quota.epoch_start_ms, quota.reset_at_ms) else { return false };
+    quota.remaining.is_some() && !is_too_early_to_forecast(&(start_ms..reset_ms), now_ms)
 }
 
 fn subject(level: Level, entry: &v1::TopLine, quota: &v1::QuotaLine) -> String {

@@ -57,25 +57,20 @@ impl fmt::Display for Notify {
     }
 }
 
-/// When `left` will be used up, ms, if usage continues at its average rate since the period began. `None`: not within
-/// the period.
-pub fn at_this_pace_ms(used: u64, left: u64, period: Range<u64>, now_ms: u64) -> Option<u64> {
-    let passed_ms = u128::from(now_ms.saturating_sub(period.start));
-    let lasts_ms = match left {
-        0 => 0,
-        _ => u128::from(left).times(passed_ms).checked_div(u128::from(used))?,
-    };
-    now_ms.checked_add(u64::try_from(lasts_ms).ok()?).filter(|at_ms| *at_ms < period.end)
+/// Whether less than a tenth of a period has passed, which says too little about the pace.
+pub fn is_too_early_to_forecast(period: &Range<u64>, now_ms: u64) -> bool {
+    now_ms.saturating_sub(period.start) < period.end.saturating_sub(period.start) / 10
 }
 
-/// The forecast: when a total runs out, ms. `None`: it lasts to the end of its period, it has run out already, or less than a
-/// tenth of the period has passed, which says too little about the pace.
+/// The forecast: when a total runs out, ms, if usage continues at its average rate since the period began. `None`: it lasts to
+/// the end of its period, it has run out already, or it is too early to tell.
 pub fn runs_out_ms(used: u64, left: u64, period: Range<u64>, now_ms: u64) -> Option<u64> {
-    let is_early = now_ms.saturating_sub(period.start) < period.end.saturating_sub(period.start) / 10;
-    if left == 0 || is_early {
+    if left == 0 || is_too_early_to_forecast(&period, now_ms) {
         return None;
     }
-    at_this_pace_ms(used, left, period, now_ms)
+    let passed_ms = u128::from(now_ms.saturating_sub(period.start));
+    let lasts_ms = u128::from(left).times(passed_ms).checked_div(u128::from(used))?;
+    now_ms.checked_add(u64::try_from(lasts_ms).ok()?).filter(|at_ms| *at_ms < period.end)
 }
 
 /// Whether to send the forecast alert, which comes only once in a period. At least a quarter must be used (a third of

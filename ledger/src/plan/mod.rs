@@ -31,7 +31,7 @@ mod utc_time;
 mod wording;
 
 pub(crate) use alerts::should_alert_on_forecast;
-pub use alerts::{Notify, at_this_pace_ms, runs_out_ms};
+pub use alerts::{Notify, is_too_early_to_forecast, runs_out_ms};
 pub use bill::{Bill, BillItem, Metered, TOKEN_PARTS, UPSTREAM};
 pub use calendar::{Calendar, Period};
 pub use ceilings::Ceilings;

@@ -3,7 +3,7 @@
 use holdfast_client::v1;
 use holdfast_proto::documents;
 use holdfast_proto::json::{Freeze, Instant, Limit, Rates, SubjectNames};
-use holdfast_proto::ledger::plan::{Plan, runs_out_ms};
+use holdfast_proto::ledger::plan::{Plan, is_too_early_to_forecast, runs_out_ms};
 
 use super::call::{Call, cursor, page};
 use super::problem::Answer;
@@ -112,7 +112,7 @@ fn forecast(row: &v1::QuotaLine, at_ms: u64) -> Option<Forecast> {
     let period = row.epoch_start_ms?..row.reset_at_ms?;
     let whole_ms = period.end.checked_sub(period.start)?;
     let passed_ms = at_ms.checked_sub(period.start)?;
-    if passed_ms < whole_ms / 10 {
+    if is_too_early_to_forecast(&period, at_ms) {
         return None;
     }
     let at_reset = (u128::from(row.used) * u128::from(whole_ms)).checked_div(passed_ms.into())?;

@@ -104,8 +104,12 @@ pub(super) fn amount(
 ) -> Result<u64, Problem> {
     let read = match value {
         Value::String(text) => Plan::parse_amount(text, unit, plan.currency.as_deref()),
-        _ => value.as_u64().ok_or_else(|| "must be a whole number, or text such as \"12.50 USD\"".to_owned()),
+        _ if unit == Unit::Micros => {
+            value.as_u64().ok_or_else(|| "must be a whole number, or text such as \"12.50 USD\"".to_owned())
+        }
+        _ => value.as_u64().ok_or_else(|| "must be a whole number".to_owned()),
     };
+    let unit = plan.wording.name_unit(unit);
     read.map_err(|problem| format!("{field}, in {unit}, {}", format_for_message(&problem)).into())
 }
 

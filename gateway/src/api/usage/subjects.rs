@@ -64,7 +64,7 @@ documents! {
 
     pub(in crate::api) struct UsedLimit::of(row: &QuotaLine, at_ms: u64) {
         ..limit: Limit = Limit::of(row),
-        /// When it is used up at the present rate. `null`: not before its reset, or it is not a total
+        /// When it is used up at the present rate. `null`: not before its reset, too early to tell, or it is not a total
         used_up_at: Option<Instant> = used_up_at_ms(row, at_ms).map(Instant),
     }
 
