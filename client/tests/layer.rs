@@ -286,6 +286,7 @@ async fn a_refusal_is_that_of_the_gateway() {
         reason: Reason::Spent,
         reset_at_ms: Some(60_000),
         retry_after_ms: Some(1_500),
+        may_degrade: false,
     };
     member.next().await.refuse(Failure::from(&rejection)).await;
     let refused = answering.await.unwrap();

@@ -504,6 +504,8 @@ pub struct Rejection {
     pub reset_at_ms: Option<u64>,
     /// How long to wait, never too short, ms; `None` if waiting does not help or the time is unknown.
     pub retry_after_ms: Option<u64>,
+    /// Whether all limits that refuse are spent budgets of money with a ladder. The request may then go on if it is made cheaper.
+    pub may_degrade: bool,
 }
 
 /// Why a limit refused, in the order of reporting.

@@ -269,6 +269,9 @@ pub const ANCHORS: u32 = 17;
 /// Adjustments of lasting credits.
 pub const LASTING_CREDITS: u32 = 17;
 
+/// A rejection says whether the request may go on if it is made cheaper.
+pub(crate) const DEGRADED_REFUSALS: u32 = 17;
+
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: USAGE_RECORD, what: Cow::Borrowed("the usage record") };
 

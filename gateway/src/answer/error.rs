@@ -473,6 +473,11 @@ impl ErrorAnswer {
         self.rejection().map(|rejection| rejection.reason)
     }
 
+    /// Whether only spent money has refused the request, and no hard stop.
+    pub(crate) fn may_degrade(&self) -> bool {
+        self.rejection().is_some_and(|rejection| rejection.may_degrade)
+    }
+
     fn rejection(&self) -> Option<&Rejection> {
         self.refusal.as_ref()?.rejection.as_ref()
     }

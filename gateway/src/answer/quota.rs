@@ -251,6 +251,10 @@ impl RemainingQuota {
         quota
     }
 
+    pub(crate) fn set_tier(&mut self, tier: Tier) {
+        self.tier = Some(tier);
+    }
+
     /// Counts only the request's estimate on its budgets. With its worst case, each stream would show half of a budget as used.
     fn return_worst_case(&mut self, on_budgets: Amounts, reserved: Amounts) {
         for (unit, ledger_unit) in UNITS_OF_BUDGETS {

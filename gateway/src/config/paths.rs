@@ -89,6 +89,11 @@ impl PathRule {
         self.admission_form() != Form::Plain
     }
 
+    /// Whether any upstream of its model can answer a request. Batches and files belong to one upstream.
+    pub(crate) fn runs_anywhere(&self) -> bool {
+        self.is_for_models() && self.kind().and_then(PathKind::objects).is_none()
+    }
+
     /// Whether its requests are only counted: no tokens and no money are booked for them.
     pub(super) fn is_uncharged(&self) -> bool {
         self.form == Form::Plain && self.kind().is_none()

@@ -237,6 +237,7 @@ limits:
             reason: Reason::Spent,
             reset_at_ms: Some(4_000),
             retry_after_ms: Some(3_000),
+            may_degrade: false,
         }
     }
 

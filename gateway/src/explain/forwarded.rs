@@ -10,6 +10,7 @@ use holdfast_client::{CallError, ErrorReason, Failure, Unit, v1};
 use holdfast_proto::figures::add_cost_at;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
+use holdfast_proto::v1::explain_response::Decision;
 
 use super::{Prediction, Trial, find_refusal};
 use crate::answer::{ErrorAnswer, check_model, format_for_message};
@@ -17,7 +18,7 @@ use crate::config::{GatewayConfig, PathRule};
 use crate::forecast::{QuotaTarget, TokenForecast, forecast_first_turn, predict_rate_tokens};
 use crate::llm::{DEFAULT_API, vertex};
 use crate::upstream::candidates::{Candidate, Candidates, Group};
-use crate::upstream::{RequestKind, RequestedModels, UpstreamAffinity, Upstreams, keep_allowed};
+use crate::upstream::{RequestKind, RequestedModels, Upstream, UpstreamAffinity, Upstreams, keep_allowed};
 
 /// What a gateway knows beyond the plan.
 pub struct Site<'a> {
@@ -164,30 +165,16 @@ impl Trial<'_> {
         rule: &PathRule,
     ) -> Result<Option<Prediction>, CallError> {
         let mut candidates = order_candidates(candidates, request, rule);
-        // Embeddings and media have no completion that may be shorter than its maximum.
-        let usual_completion =
-            (!rule.form.bound_fields().is_empty()).then_some(site.config.requests.completion_tokens);
         while let Some(group) = candidates.choose_next().map(|next| next.group.clone()) {
-            // One reservation covers the most expensive model of its group.
-            let price = candidates
-                .in_group(&group)
-                .map(|candidate| self.policy.resolve(candidate.model()))
-                .max_by_key(|resolved| (resolved.price.is_none(), resolved.price_sum()))
-                .and_then(|resolved| resolved.price.clone());
-
-            let mut named = group.ledger_names.clone().give_to(request.clone());
-            let forecast = forecast_first_turn(&named, self.prompt_tokens, usual_completion);
-            let lines = self.list_attempts(site, &named, &candidates, forecast);
-            let counts_money = self.policy.counts_money(&named);
-            if counts_money {
-                let upstreams =
-                    candidates.in_group(&group).map(|candidate| candidate.upstream.config.name.clone());
-                add_cost_at(&mut named, price.as_deref(), self.prompt_tokens, &Vec::from_iter(upstreams));
+            let mut prediction = self.predict_group(site, request, &candidates, &group, rule).await?;
+            if let Some(degraded) =
+                self.predict_degraded(site, &prediction, &mut candidates, &group, rule).await?
+            {
+                prediction = degraded;
             }
-            let is_unpriced = counts_money && price.is_none();
-            let rate_tokens = predict_rate_tokens(self.policy, &named, self.prompt_tokens, usual_completion);
-            let answer = self.ask_ledger(&named, rate_tokens, Some(lines)).await?;
-            let refusal = find_refusal(&answer);
+            let Prediction { answer, is_unpriced, .. } = &prediction;
+            let is_unpriced = *is_unpriced;
+            let refusal = find_refusal(answer);
             let is_frozen =
                 refusal.as_ref().is_some_and(|refusal| refusal.reason == ErrorReason::RejectedFrozen);
             let is_refused = is_unpriced || is_frozen || (refusal.is_some() && answer.stop.is_none());
@@ -195,10 +182,104 @@ impl Trial<'_> {
                 candidates.skip_refused(&group, is_frozen && !is_unpriced);
             }
             if !is_refused || candidates.is_empty() {
-                return Ok(Some(Prediction { is_unpriced, rate_tokens, ..Prediction::new(answer, named) }));
+                return Ok(Some(prediction));
             }
         }
         Ok(None)
+    }
+
+    /// Asks for one reservation.
+    async fn predict_group(
+        &self,
+        site: &Site<'_>,
+        request: &Request,
+        candidates: &Candidates,
+        group: &Group,
+        rule: &PathRule,
+    ) -> Result<Prediction, CallError> {
+        // Embeddings and media have no completion that may be shorter than its maximum.
+        let usual_completion =
+            (!rule.form.bound_fields().is_empty()).then_some(site.config.requests.completion_tokens);
+        // One reservation covers the most expensive model of its group.
+        let price = candidates
+            .in_group(group)
+            .map(|candidate| self.policy.resolve(candidate.model()))
+            .max_by_key(|resolved| (resolved.price.is_none(), resolved.price_sum()))
+            .and_then(|resolved| resolved.price.clone());
+
+        let mut named = group.ledger_names.clone().give_to(request.clone());
+        let forecast = forecast_first_turn(&named, self.prompt_tokens, usual_completion);
+        let lines = self.list_attempts(site, &named, candidates, forecast);
+        let counts_money = self.policy.counts_money(&named);
+        if counts_money {
+            let upstreams =
+                candidates.in_group(group).map(|candidate| candidate.upstream.config.name.clone());
+            add_cost_at(&mut named, price.as_deref(), self.prompt_tokens, &Vec::from_iter(upstreams));
+        }
+        let is_unpriced = counts_money && price.is_none();
+        let rate_tokens = predict_rate_tokens(self.policy, &named, self.prompt_tokens, usual_completion);
+        let answer = self.ask_ledger(&named, rate_tokens, Some(lines)).await?;
+        Ok(Prediction { is_unpriced, rate_tokens, ..Prediction::new(answer, named) })
+    }
+
+    /// Asks for the second reservation that follows if only spent money has refused the first. `None`: none follows.
+    async fn predict_degraded(
+        &self,
+        site: &Site<'_>,
+        first: &Prediction,
+        candidates: &mut Candidates,
+        group: &Group,
+        rule: &PathRule,
+    ) -> Result<Option<Prediction>, CallError> {
+        let Some((limit, rewrite)) = self.find_rewrite_for_refusal(first).filter(|_| rule.runs_anywhere())
+        else {
+            return Ok(None);
+        };
+        let Some(tokens) = first.request.amounts.get(Unit::Tokens) else { return Ok(None) };
+        let most =
+            rewrite.max_tokens.map_or(tokens, |most| tokens.min(self.prompt_tokens.saturating_add(most)));
+        let cheaper =
+            self.policy.find_cheaper_model(rewrite, candidates.in_group(group).map(Candidate::model));
+        let upstreams = cheaper
+            .map_or_else(Vec::new, |name| self.list_upstreams_of_cheaper(site, &first.request, name, rule));
+        let change = match cheaper {
+            Some(name) if !upstreams.is_empty() => {
+                candidates.replace(group, upstreams, cheaper);
+                format!("the model {name}")
+            }
+            _ if most < tokens => "a shorter answer".to_owned(),
+            _ => return Ok(None),
+        };
+        let mut request = first.request.clone();
+        request.amounts = request.amounts.with(Unit::Tokens, most);
+        request.amounts.set(Unit::Micros, None);
+        request.minimum = request.minimum.capped_at(&request.amounts);
+        request.minimum.set(Unit::Micros, None);
+        let mut second = self.predict_group(site, &request, candidates, group, rule).await?;
+        if let Some(Decision::Admitted(tier)) = &mut second.answer.decision {
+            *tier = v1::Tier::DegradedHeavy.into();
+        }
+        second.warnings.push(format!(
+            "too little of {limit} is left, so this decision is for {change}. A program that reserves by itself would be refused"
+        ));
+        Ok(Some(second))
+    }
+
+    fn list_upstreams_of_cheaper(
+        &self,
+        site: &Site<'_>,
+        request: &Request,
+        name: &ModelName,
+        rule: &PathRule,
+    ) -> Vec<Arc<Upstream>> {
+        let Forwarding::Candidates(candidates) = self.find_on_path(site, request, 0, name, rule) else {
+            return Vec::new();
+        };
+        let is_usable = |candidate: &Candidate| {
+            self.policy.price(candidate.model()).is_some()
+                && !site.admission.is_model_frozen(request, candidate.model())
+        };
+        candidates.into_iter().filter(is_usable).map(|candidate| candidate.upstream).collect()
     }
 
     fn list_attempts(

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use holdfast_client::{CallError, ErrorReason, Failure, v1};
 use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::ModelName;
 
 use super::{Prediction, Trial};
 use crate::answer::format_for_message;
@@ -49,6 +50,14 @@ impl Trial<'_> {
             prediction.warnings.push(format!(
                 "the plan has no quota for this model at the upstream {}; check its name",
                 format_for_message(upstream)
+            ));
+        }
+        if let Some((_, rewrite)) = self.find_rewrite_for_refusal(&prediction)
+            && let Some(cheaper) =
+                self.policy.find_cheaper_model(rewrite, request.model.iter().map(ModelName::as_str))
+        {
+            prediction.warnings.push(format!(
+                "this decision is for a program that reserves by itself. Holdfast's gateway would reserve once more, for the model {cheaper}"
             ));
         }
         Ok(Prediction { model_refusal, ..prediction })

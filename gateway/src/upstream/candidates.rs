@@ -298,6 +298,11 @@ impl Candidates {
         }
     }
 
+    /// False if the request is admitted only once.
+    pub(crate) fn may_change_model(&self) -> bool {
+        self.keys.may_change_model
+    }
+
     /// If the request is admitted only once, leaves out all other groups.
     pub(crate) fn commit_to(&mut self, group: &Group) {
         if !self.keys.may_change_model {

@@ -1,6 +1,7 @@
 //! What a forwarded request costs: the provider answers what the request's `metadata` dictates.
 
 mod prices;
+mod spent;
 mod unknown_size;
 mod unpriced;
 

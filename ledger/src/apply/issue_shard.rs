@@ -309,6 +309,7 @@ impl Book {
             reason,
             reset_at_ms: None,
             retry_after_ms: None,
+            may_degrade: false,
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::answer::{Refusal, Tier};
+use crate::answer::{Refusal, Rejection, Tier};
 use crate::apply::request_checks::{check_form, find_unit_over_reservation_max};
 use crate::book::{AdmittedTerms, Book, Granted, Legs, Path};
 use crate::capacity::ReserveOptions;
@@ -68,10 +68,11 @@ impl Book {
         let rate_tokens = self.find_rate_tokens(path, request, options, &unopened);
         let Granted { amounts, tier, .. } =
             self.grant(path, requested, rate_tokens, request, options, &unopened).map_err(|refusal| {
-                refusal
-                    .rejection()
-                    .cloned()
-                    .map_or(ShadowDecision::Undecided(Undecided::AccountsMax), ShadowDecision::Rejected)
+                let Some(rejection) = refusal.rejection() else {
+                    return ShadowDecision::Undecided(Undecided::AccountsMax);
+                };
+                // A dry run changes no request.
+                ShadowDecision::Rejected(Rejection { may_degrade: false, ..rejection.clone() })
             })?;
         self.check_new_accounts(&unopened).map_err(is_full)?;
         Ok((tier, self.hold_path(path, &amounts, rate_tokens, None, unopened), rate_tokens))

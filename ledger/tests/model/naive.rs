@@ -528,9 +528,11 @@ impl Model {
                 by_breadth: false,
                 needs: Vec::new(),
                 hint: false,
+                may_degrade: false,
             });
         }
         let (mut hits, mut needs, mut hint) = (Vec::new(), Vec::new(), false);
+        let mut may_degrade = true;
         for (limit, key, amount) in self.list_needs(plan, route, request, requested) {
             let balance = self.balance(&key, now);
             // A limit in debt suspends the subject, also for requests of other units.
@@ -547,6 +549,8 @@ impl Model {
             let slots_are_free = kind == 1 && reason.is_none();
             hint |= kind == 1 && reason.is_some();
             if let Some(reason) = reason {
+                may_degrade &=
+                    (reason, kind, limit.unit) == (Reason::Spent, 2, Unit::Micros) && limit.ladder.is_some();
                 let rank = reason_rank(reason);
                 hits.push((
                     rank,
@@ -568,7 +572,18 @@ impl Model {
         let by_breadth =
             matches!(&hits[..], [a, b, ..] if (a.0, a.1) == (b.0, b.1) && a.3 > b.3 && a.2.1.is_some());
         let (_, _, (level, _), limit, unit, reason, key) = hits.into_iter().next()?;
-        Some(No { generation, limit, level, unit, reason, by: Some(key), by_breadth, needs, hint })
+        Some(No {
+            generation,
+            limit,
+            level,
+            unit,
+            reason,
+            by: Some(key),
+            by_breadth,
+            needs,
+            hint,
+            may_degrade,
+        })
     }
 
     fn start(&mut self, start: &Start) -> Verdict {

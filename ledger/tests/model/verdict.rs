@@ -67,6 +67,7 @@ pub struct No {
     pub needs: Vec<(Key, u64)>,
     /// The wait is only a hint, because the time at which a slot comes back is unknown.
     pub hint: bool,
+    pub may_degrade: bool,
 }
 
 /// The parts of an adjustment's receipt.

@@ -341,6 +341,7 @@ mod tests {
             reason: Reason::Spent,
             reset_at_ms: None,
             retry_after_ms: None,
+            may_degrade: false,
         }))
     }
 

@@ -117,5 +117,6 @@ fn rejection() -> holdfast_ledger::answer::Rejection {
         reason: holdfast_ledger::answer::Reason::Spent,
         reset_at_ms: None,
         retry_after_ms: None,
+        may_degrade: false,
     }
 }

@@ -58,7 +58,7 @@ convert! {
     Correction <=> Correction { at_ms, revision, actual, debt }
     LegReceipt <=> Leg { limit, level, unit, amount, generation, epoch_start_ms, epoch_end_ms }
     Rejection <=> Rejection {
-        generation, limit by decode_rejecting_limit, level, unit, reason, reset_at_ms, retry_after_ms,
+        generation, limit by decode_rejecting_limit, level, unit, reason, reset_at_ms, retry_after_ms, may_degrade,
     }
 }
 

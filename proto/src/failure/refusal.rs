@@ -283,6 +283,7 @@ mod tests {
             reason: Reason::Frozen,
             reset_at_ms: None,
             retry_after_ms: None,
+            may_degrade: false,
         };
         let failure = Failure::from(&rejection);
         assert!(failure.message.contains("until an operator lifts the freeze"), "{failure}");

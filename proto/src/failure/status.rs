@@ -30,6 +30,7 @@ mod key {
     pub const UNIT: &str = "unit";
     pub const GENERATION: &str = "rejection_generation";
     pub const RESET_AT_MS: &str = "reset_at_ms";
+    pub const MAY_DEGRADE: &str = "may_degrade";
 }
 
 const STATES: [State; 8] = [
@@ -135,6 +136,9 @@ fn encode_metadata(facts: &Facts) -> HashMap<String, String> {
         if let Some(reset_at_ms) = rejection.reset_at_ms {
             put(key::RESET_AT_MS, reset_at_ms.to_string());
         }
+        if rejection.may_degrade {
+            put(key::MAY_DEGRADE, true.to_string());
+        }
     }
     named
 }
@@ -156,10 +160,18 @@ fn decode_facts(reason: ErrorReason, info: &ErrorInfo, retry_after_ms: Option<u6
     let unit = take(key::UNIT).and_then(|text| text.parse::<Unit>().ok());
     let generation = number(take(key::GENERATION));
     let reset_at_ms = number(take(key::RESET_AT_MS));
+    let may_degrade = take(key::MAY_DEGRADE).is_some();
     let rejection = match (limit, level, unit, generation, rejection_reason(reason)) {
-        (Some(limit), Some(level), Some(unit), Some(generation), Some(reason)) => {
-            Some(Rejection { generation, limit, level, unit, reason, reset_at_ms, retry_after_ms })
-        }
+        (Some(limit), Some(level), Some(unit), Some(generation), Some(reason)) => Some(Rejection {
+            generation,
+            limit,
+            level,
+            unit,
+            reason,
+            reset_at_ms,
+            retry_after_ms,
+            may_degrade,
+        }),
         _ => None,
     };
     Facts { revision, unlogged_at_ms, state, leader, rejection, metadata: named, ..Facts::default() }

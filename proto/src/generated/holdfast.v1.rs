@@ -251,6 +251,9 @@ pub struct Rejection {
     /// How long to wait before a retry; never too short. Absent: waiting does not help.
     #[prost(uint64, optional, tag = "7")]
     pub retry_after_ms: ::core::option::Option<u64>,
+    /// All limits that refuse are spent budgets of money with a ladder. The request may go on if it is made cheaper.
+    #[prost(bool, tag = "8")]
+    pub may_degrade: bool,
 }
 /// A limit with its scope values. Together they name one balance.
 #[derive(Eq, Hash)]

@@ -63,6 +63,7 @@ mod tests {
                 reason,
                 reset_at_ms: Some(60_000),
                 retry_after_ms: Some(1_500),
+                may_degrade: false,
             };
             let failure = Failure::from(&rejection);
             crate::json::value(Refusal::of(&failure, failure.facts.retry_after_ms, Some(7)))

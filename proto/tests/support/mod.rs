@@ -539,6 +539,7 @@ impl Random {
             reset_at_ms: self.maybe(Random::number),
             // A status has it as a google.protobuf.Duration, which allows at most 315 576 000 000 s.
             retry_after_ms: self.maybe(|random| random.number().min(315_576_000_000_000)),
+            may_degrade: false,
         }
     }
 

@@ -36,7 +36,7 @@ use crate::config::PathRule;
 use crate::limits::LARGE_BODY_BYTES;
 use crate::llm::{Form, PathKind, add_opening};
 use crate::upstream::Target;
-use crate::upstream::candidates::{Candidates, OrderKeys};
+use crate::upstream::candidates::{Candidates, Group, OrderKeys};
 
 /// A request with the upstreams and models that may answer it.
 pub(super) struct RoutedRequest {
@@ -44,6 +44,8 @@ pub(super) struct RoutedRequest {
     pub(super) incoming: IncomingRequest,
     pub(super) models: Models,
     pub(super) candidates: Candidates,
+    /// The groups whose money is spent. They reserve for the request as the heavy tier changes it.
+    spent_groups: Vec<Group>,
     /// `None` if the request never waits.
     pub(super) waiter: Option<AdmissionWaiter>,
     /// The address before an admission has changed it. Set only for a request about batches.
@@ -103,7 +105,7 @@ fn read_on_this_thread(
     let services = &store.services;
     let mut incoming = raw.parse(services, store, rule)?;
 
-    let runs_anywhere = runs_anywhere(rule);
+    let runs_anywhere = rule.runs_anywhere();
     let (models, candidates) = choose_candidates(services, &mut incoming, runs_anywhere)?;
     let is_free = rule.admission_form() == Form::Plain && costs_nothing(services, &incoming.head, rule);
     if is_free {
@@ -119,6 +121,7 @@ fn read_on_this_thread(
         incoming,
         models,
         candidates,
+        spent_groups: Vec::new(),
         likely_permit: None,
         path_kind,
         path_min_tokens: rule.min_tokens,
@@ -165,11 +168,6 @@ fn choose_candidates(
         candidates.commit_to(&group);
     }
     Ok((models, candidates))
-}
-
-/// Whether any upstream of its model can answer a request to this path. Batches and files belong to one upstream.
-fn runs_anywhere(rule: &PathRule) -> bool {
-    rule.admission_form() != Form::Plain && rule.kind().and_then(PathKind::objects).is_none()
 }
 
 /// A hash that keeps a conversation at one upstream. It is the same for a tenant's requests with the same label `run`,

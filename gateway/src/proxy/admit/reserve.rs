@@ -9,7 +9,7 @@ use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::{
     AdmissionWaiter, AdmitOptions, Grant, OutageFallback, Owner, Refusal,
 };
-use holdfast_client::{ReservationId, Turn, Unit};
+use holdfast_client::{ReservationId, Tier, Turn, Unit};
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::capacity::{ReserveOptions, WorstCase};
 use holdfast_proto::ledger::command::Request;
@@ -109,12 +109,18 @@ impl RoutedRequest {
         }
         self.restore_address();
         let mut parsed = self.copy_for(first);
+        let mut request = first.group.ledger_names.clone().give_to(self.incoming.request.clone());
+        if self.is_spent(&first.group)
+            && let Some(rewrite) = self.incoming.policy.find_rewrite(&request, Tier::DegradedHeavy)
+            && self.change_body(&mut parsed, rewrite)?
+        {
+            parsed.estimate_changed_body();
+        }
         let is_lowered = self.lower_to_output_max(&first.group, &mut parsed);
         let largest_size = self.find_largest_size(&first.group, &parsed);
         let store = &self.store;
         let services = &store.services;
-        let IncomingRequest { head, api, request, policy, ids, .. } = &mut self.incoming;
-        let mut request = first.group.ledger_names.clone().give_to(request.clone());
+        let IncomingRequest { head, api, policy, ids, .. } = &mut self.incoming;
         shorten::set_min_completion(&mut parsed, head, self.path_min_tokens, policy, &request);
         check_estimator(policy, &request)?;
         let mut price =
@@ -188,7 +194,7 @@ impl RoutedRequest {
     }
 
     /// The parsed request with the models of a group. The original stays, since the request may have to reserve again.
-    fn copy_for(&self, first: &Candidate) -> ParsedRequest {
+    pub(super) fn copy_for(&self, first: &Candidate) -> ParsedRequest {
         let mut parsed = self.incoming.parsed.clone();
         if first.name() != self.incoming.model() {
             parsed.set_model(first.name());

@@ -43,10 +43,16 @@ pub(super) fn set_min_completion(
 }
 
 impl AdmittedRequest {
+    /// What the ledger has granted, if that is less than the request has asked for.
+    pub(super) fn find_lowered_grant(&self) -> Option<Amounts> {
+        let asked = self.own.request.amounts;
+        self.grant.granted().filter(|granted| asked.capped_at(granted) != asked)
+    }
+
     /// If fewer tokens were granted than the request asks for, shortens the completion to them, and returns them.
     pub(crate) fn shorten_to_grant(&mut self) -> Result<Option<u64>, ErrorAnswer> {
-        let GroupRequest { request, parsed, price, .. } = &mut self.own;
-        let granted = self.grant.granted().filter(|_| !request.minimum.is_empty());
+        let granted = self.find_lowered_grant();
+        let GroupRequest { parsed, price, .. } = &mut self.own;
         let most = granted.and_then(|granted| parsed.granted_completion_tokens(granted, price.as_deref()));
         let Some((most, body)) = most.zip(parsed.body.as_mut()) else { return Ok(None) };
         bound_completion(parsed.form, body, most)?;

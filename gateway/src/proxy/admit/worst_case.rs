@@ -2,11 +2,12 @@
 //! how much of that its budgets hold, and whether the gateway must add a maximum.
 
 use holdfast_client::admission::engine::policy::Policy;
-use holdfast_proto::ledger::capacity::{BudgetHold, WorstCase};
+use holdfast_client::{Amounts, Unit};
+use holdfast_proto::ledger::capacity::WorstCase;
 use holdfast_proto::ledger::plan::Price;
 
 use super::RoutedRequest;
-use super::reserve::GroupRequest;
+use super::reserve::{AdmittedRequest, GroupRequest};
 use super::shorten::takes_bound;
 use crate::limits::{ADDED_MAXIMUM_TOKENS, ASSUMED_TOKENS_MAX};
 use crate::llm::{Estimate, LinkedPrompt};
@@ -49,15 +50,37 @@ impl LargestSize {
     }
 
     /// The longest completion that a hold pays for, but at least the estimated one. `None` if the models write no more than that.
-    fn find_maximum(self, parsed: &ParsedRequest, price: Option<&Price>, hold: BudgetHold) -> Option<u64> {
+    fn find_maximum(self, parsed: &ParsedRequest, price: Option<&Price>, hold: Amounts) -> Option<u64> {
+        // The hold may pay for the whole answer of a cheaper model.
+        let most = self.to_worst_case(parsed, price, &parsed.prices, None).uncapped;
+        if most.capped_at(&hold) == most {
+            return None;
+        }
         let choices = self.estimate.choices;
         let capped =
             ParsedRequest { estimate: self.cap(ADDED_MAXIMUM_TOKENS), least: None, ..parsed.clone() };
-        let paid = capped
-            .granted_completion_tokens(hold.amounts, price)
-            .unwrap_or(capped.estimate.completion / choices);
+        let paid =
+            capped.granted_completion_tokens(hold, price).unwrap_or(capped.estimate.completion / choices);
         let maximum = paid.max(self.estimate.completion / choices);
         (maximum < self.completion?).then_some(maximum)
+    }
+}
+
+impl AdmittedRequest {
+    /// What its budgets hold, if the ledger relies on a maximum: because a budget is crowded, or it has granted less than was asked.
+    fn find_hold_to_keep(&self) -> Option<Amounts> {
+        let GroupRequest { request, worst_case, .. } = &self.own;
+        if let Some(hold) = self.grant.budget_hold() {
+            return (hold.needs_maximum || self.find_lowered_grant().is_some()).then_some(hold.amounts);
+        }
+        let granted = self.find_lowered_grant().filter(|_| worst_case.is_some())?;
+        let mut hold = Amounts::NONE;
+        for unit in [Unit::Tokens, Unit::Micros] {
+            if self.grant.policy.limits_for(request).any(|limit| limit.is_budget() && limit.unit == unit) {
+                hold.set(unit, granted.get(unit));
+            }
+        }
+        Some(hold)
     }
 }
 
@@ -93,12 +116,12 @@ impl RoutedRequest {
         Some(LargestSize { estimate: Estimate { prompt, ..parsed.estimate }, completion })
     }
 
-    /// The maximum that keeps a request within its hold. `None` if it needs none. Call it before the request is changed.
-    pub(crate) fn find_added_maximum(&self, own: &GroupRequest, hold: Option<BudgetHold>) -> Option<u64> {
-        let hold = hold.filter(|hold| hold.needs_maximum && self.may_add_maximum(&own.parsed))?;
-        let size =
-            self.find_largest_size(&own.group, &own.parsed).filter(|size| size.completion.is_some())?;
-        size.find_maximum(&own.parsed, own.price.as_deref(), hold)
+    /// The maximum that keeps a request within its hold. `None` if it needs none. Call it before a changed body is estimated again.
+    pub(crate) fn find_added_maximum(&self, admitted: &AdmittedRequest) -> Option<u64> {
+        let GroupRequest { group, parsed, price, .. } = &admitted.own;
+        let hold = admitted.find_hold_to_keep().filter(|_| self.may_add_maximum(parsed))?;
+        let size = self.find_largest_size(group, parsed).filter(|size| size.completion.is_some())?;
+        size.find_maximum(parsed, price.as_deref(), hold)
     }
 
     /// A maximum must not replace an API's own short default, because answers would become longer.

@@ -107,6 +107,12 @@ impl Admitter {
                 self.finish(dispatch.routed);
                 ReserveOutcome::Granted(Box::new(AdmittedRequest { own, grant, rate_hold, free }))
             }
+            Err(RefusalOrWait::Refused(refusal))
+                if refusal.may_degrade() && dispatch.routed.degrade_refused(&own) =>
+            {
+                self.line.forget_candidates();
+                ReserveOutcome::Again
+            }
             Err(not_admitted) => {
                 drop(free);
                 self.estimates.push(own);

@@ -8,7 +8,7 @@ use holdfast_client::admission::engine::journal::JournalError;
 use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::admission::engine::{Backing, Execution, Grant, KeyClaim, StartError};
 use holdfast_client::core::OperationEnd;
-use holdfast_client::{CallError, Turn};
+use holdfast_client::{CallError, Tier, Turn};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
 use holdfast_proto::ledger::record::Lane;
@@ -102,7 +102,11 @@ pub(super) async fn start(
     if group.fallback().is_some() {
         tally.trail.mark(Mark::Fallback);
     }
-    if is_degraded || permit.candidate.cheaper.is_some() {
+    let is_spent = routed.is_spent(&group);
+    if is_spent {
+        remaining_quota.set_tier(Tier::DegradedHeavy);
+    }
+    if is_degraded || is_spent || permit.candidate.cheaper.is_some() {
         tally.trail.mark(Mark::Degraded);
     }
     // Degrading may have lowered the maximum further.
@@ -177,9 +181,10 @@ fn make_body(
     admitted: &mut AdmittedRequest,
     route: Option<&Route>,
 ) -> Result<FinalBody, ErrorAnswer> {
-    let added_maximum = routed.find_added_maximum(&admitted.own, admitted.grant.budget_hold());
-    let granted = admitted.shorten_to_grant()?;
+    // The hold pays for a longer answer of a cheaper model, so the model is chosen first.
     let is_degraded = routed.degrade(admitted, route)?;
+    let added_maximum = routed.find_added_maximum(admitted);
+    let granted = admitted.shorten_to_grant()?;
     if is_degraded {
         admitted.own.is_lowered |= routed.lower_to_output_max(&admitted.own.group, &mut admitted.own.parsed);
     }

@@ -193,6 +193,9 @@ fn describe_limit(limit: &Limit) -> Value {
         }
         LimitKind::Cap => entry["concurrency"] = limit.amount.into(),
     }
+    if limit.is_hard_stop {
+        entry["ladder"] = "none".into();
+    }
     if let Some(model) = &limit.model {
         entry["match"]["model"] = model.as_str().into();
     }

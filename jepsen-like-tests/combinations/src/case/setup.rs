@@ -130,6 +130,9 @@ pub struct Limit {
     pub wait_max_ms: Option<u64>,
     #[serde(default)]
     pub counts: Option<Counts>,
+    /// The budget has no ladder. It degrades nothing, and no degraded request may pass it.
+    #[serde(default)]
+    pub is_hard_stop: bool,
 }
 
 impl Limit {

@@ -7,7 +7,7 @@ use super::evidence::Evidence;
 /// An alert's threshold was reached, and a reached threshold has an alert.
 pub fn check_alerts(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     let rest = &evidence.history.rest;
-    for limit in evidence.list_budgets() {
+    for limit in evidence.list_budgets().filter(|limit| !limit.is_hard_stop) {
         let amount = evidence.bound_amount(limit);
         let alerts =
             || rest.events.iter().filter(|event| event.kind == "CROSSED" && event.subject.limit == limit.id);

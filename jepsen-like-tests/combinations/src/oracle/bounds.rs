@@ -134,7 +134,7 @@ impl Evidence<'_> {
 
     /// What other calls hold does not count.
     pub fn may_be_nearly_full(&self, limit: &Limit, trace: &Trace<'_>) -> bool {
-        if limit.kind != LimitKind::Budget {
+        if limit.kind != LimitKind::Budget || limit.is_hard_stop {
             return false;
         }
         let level = if self.first_setup().has_expected_cost {

@@ -8,6 +8,7 @@ use super::evidence::{Evidence, find_call};
 use super::exceptions::{self, Exception};
 use super::trace::{Role, Trace};
 use crate::case::names::{Caller, Model, is_alias};
+use crate::case::requests::Usage;
 use crate::case::setup::{Candidate, Limit, LimitKind, Scope};
 use crate::history::{Row, Subject};
 
@@ -125,6 +126,9 @@ pub fn check_answered_usage(evidence: &Evidence<'_>, verdict: &mut Verdict) {
         let refunds = evidence.history.rest.rows.iter().filter(|row| row.kind == "reversal");
         let refunded: u64 = refunds.map(|row| row.count(limit.unit).unsigned_abs()).sum();
         let allowed = evidence.bound_amount(limit).end() + refunded;
+        if limit.is_hard_stop && limit.scope != Scope::Model {
+            check_hard_stop(evidence, limit, allowed, verdict);
+        }
         let mut balance_names: BTreeSet<Option<&str>> = BTreeSet::new();
         for spelling in Model::ALL.into_iter().flat_map(Model::spellings) {
             balance_names.insert((limit.scope == Scope::Model).then(|| evidence.find_balance_name(spelling)));
@@ -156,6 +160,39 @@ pub fn check_answered_usage(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             } else if let Some(exception) = answers.iter().find_map(|(_, exemption)| *exemption) {
                 verdict.excuse(exception);
             }
+        }
+    }
+}
+
+/// A cheaper model does not answer if the hard stop had too little left for the model that was asked for.
+fn check_hard_stop(evidence: &Evidence<'_>, limit: &Limit, allowed: u64, verdict: &mut Verdict) {
+    for trace in evidence.traces.iter().filter(|trace| trace.has_mark("degraded")) {
+        let Some((_, None)) = measure_answer(evidence, limit, None, trace) else { continue };
+        let is_earlier = |other: &&Trace<'_>| {
+            limit.scope.joins(&trace.request.caller, &other.request.caller)
+                && *other.span.end() < trace.call.sent_ms
+                && !other.is_disturbed
+                && !other.request.entry.is_program()
+        };
+        let answers = evidence
+            .traces
+            .iter()
+            .filter(is_earlier)
+            .filter_map(|other| measure_answer(evidence, limit, None, other));
+        let spent: u64 = answers.filter(|(_, exemption)| exemption.is_none()).map(|(amount, _)| amount).sum();
+        // The maximum may have been shortened, or lowered to what a model can write.
+        let setup = evidence.first_setup();
+        let is_kept = setup.routes.min_tokens == 0 && setup.output_max.is_empty();
+        let completion = trace.request.max_tokens.filter(|_| is_kept).unwrap_or(0);
+        let usage = Usage { prompt: *trace.request.bound_prompt_estimate().start(), cached: 0, completion };
+        let asked = evidence.list_candidates(trace).into_iter().filter(|(role, _)| *role != Role::Cheaper);
+        let costs = asked
+            .map(|(_, candidate)| *evidence.measure(trace, limit.unit, &candidate.sent_name, usage).start());
+        let needed = costs.min().unwrap_or(0);
+        if spent + needed > allowed {
+            let detail =
+                format!("{} allows {allowed}, {spent} were spent, and the request needed {needed}", limit.id);
+            verdict.report_call("hard_stop", trace, detail);
         }
     }
 }

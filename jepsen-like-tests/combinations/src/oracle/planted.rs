@@ -419,6 +419,7 @@ impl Site {
             upstream: None,
             wait_max_ms: None,
             counts: None,
+            is_hard_stop: false,
         };
         self.history.case.setup.limits.push(limit);
         Some(())

@@ -186,6 +186,7 @@ impl Book {
             reason: Reason::Held,
             reset_at_ms: None,
             retry_after_ms: None,
+            may_degrade: false,
         };
         build_refusal(lineage, rejection)
     }

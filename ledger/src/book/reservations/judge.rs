@@ -11,7 +11,7 @@ use crate::ids::LimitId;
 use crate::limits::{BOOSTS_PER_LINEAGE_MAX, LIMITS_PER_PLAN_MAX, SLOT_RETRY_MS};
 use crate::plan::{Ladder, Level, Rule};
 use crate::record::{Freeze, FreezeCause, Header, LimitKind, Lineage};
-use crate::rules::{LONG_WAITS, SPENT_TIERS};
+use crate::rules::{DEGRADED_REFUSALS, LONG_WAITS, SPENT_TIERS};
 use crate::unit::{Amounts, Unit};
 
 /// What a request needs of one lineage.
@@ -61,6 +61,7 @@ pub(crate) fn judge<'a>(
     let mut first: Option<(Rank<'a>, LimitRefusal, &'a Lineage)> = None;
     // The latest retry time of all refusing limits. It becomes `None` if any of them has no retry time.
     let mut retry_at_ms = Some(0);
+    let mut may_degrade = header.rules_version >= DEGRADED_REFUSALS;
     for request in requests.clone() {
         match judge_one(&request, now_ms, calendars) {
             Ok(()) if request.amount.is_none() => {}
@@ -68,6 +69,7 @@ pub(crate) fn judge<'a>(
             Err(refusal) => {
                 let lineage = request.lineage;
                 retry_at_ms = retry_at_ms.zip(refusal.retry_at_ms).map(|(a, b): (u64, u64)| a.max(b));
+                may_degrade &= refusal.reason == Reason::Spent && is_money_with_ladder(lineage);
                 let rank = (
                     reason_rank(refusal.reason),
                     lineage.kind,
@@ -97,8 +99,14 @@ pub(crate) fn judge<'a>(
         reason: refusal.reason,
         reset_at_ms: refusal.reset_at_ms,
         retry_after_ms: retry_at_ms.map(|at| at.saturating_sub(now_ms)),
+        may_degrade,
     };
     Err(build_refusal(lineage, rejection))
+}
+
+/// A budget without a ladder is a hard stop.
+fn is_money_with_ladder(lineage: &Lineage) -> bool {
+    lineage.kind == LimitKind::Total && lineage.unit == Unit::Micros && lineage.ladder.is_some()
 }
 
 pub(crate) fn build_refusal(lineage: &Lineage, rejection: Rejection) -> Refusal {
@@ -168,7 +176,16 @@ fn build_freeze_rejection<'a>(
     };
     let reset_at_ms = None;
     let retry_after_ms = None;
-    Rejection { generation, limit, level, unit, reason: Reason::Frozen, reset_at_ms, retry_after_ms }
+    Rejection {
+        generation,
+        limit,
+        level,
+        unit,
+        reason: Reason::Frozen,
+        reset_at_ms,
+        retry_after_ms,
+        may_degrade: false,
+    }
 }
 
 fn reason_rank(reason: Reason) -> u8 {

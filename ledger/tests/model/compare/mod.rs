@@ -239,7 +239,10 @@ fn same_rejection(found: &Rejection, no: &No) -> bool {
         return found.generation == no.generation && found.retry_after_ms.is_none();
     }
     let same_limit = found.limit == no.limit && found.level == no.level && found.unit == no.unit;
-    found.generation == no.generation && same_limit && found.reason == no.reason
+    found.generation == no.generation
+        && same_limit
+        && found.reason == no.reason
+        && found.may_degrade == no.may_degrade
 }
 
 /// How far ahead the test checks "never". The calendars' bounds are known for longer.

@@ -22,6 +22,11 @@ pub fn list_dependent_fields(field: &str) -> &'static [&'static str] {
 }
 
 impl Policy {
+    /// What the route of a request changes in a tier.
+    pub fn find_rewrite(&self, request: &Request, tier: Tier) -> Option<&Rewrite> {
+        self.route_for(request)?.degrade.at(tier)
+    }
+
     /// The model that a rule gives for any name of these providers' models.
     pub fn find_cheaper_model<'a, 'b>(
         &self,
@@ -35,7 +40,7 @@ impl Policy {
     /// `requested`: the model as the caller has named it. `tier`: how full the budget is. The cheaper model is left out if
     /// the caller may not use it.
     pub fn degrade(&self, request: &Request, requested: Option<&ModelName>, tier: Tier) -> Degrade {
-        let Some(rewrite) = self.route_for(request).and_then(|route| route.degrade.at(tier)) else {
+        let Some(rewrite) = self.find_rewrite(request, tier) else {
             return Degrade::default();
         };
         let provider_models =

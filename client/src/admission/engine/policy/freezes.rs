@@ -74,6 +74,7 @@ impl Freezes {
             reason: Reason::Frozen,
             reset_at_ms: None,
             retry_after_ms: None,
+            may_degrade: false,
         })
     }
 

@@ -72,6 +72,7 @@ pub fn make_limit(id: &str, scope: Scope, unit: Unit, kind: LimitKind, amount: u
         upstream: None,
         wait_max_ms: None,
         counts: None,
+        is_hard_stop: false,
     }
 }
 
@@ -205,6 +206,11 @@ fn add_routes(sources: &Sources<'_>, setup: &mut Setup) {
     if let Some(mut random) = sources.open(Feature::Degrading) {
         let cheaper = pick(&mut random, &[Model::Medium, Model::Small]);
         routes.degrade = Some(Degrade { cheaper, max_tokens: random.random_bool(0.5).then_some(24) });
+        if let Some(money) = setup.limits.iter().find(|limit| limit.unit == Unit::Micros)
+            && random.random_bool(0.4)
+        {
+            setup.limits.push(Limit { id: "hard-stop".to_owned(), is_hard_stop: true, ..money.clone() });
+        }
     }
     if let Some(mut random) = sources.open(Feature::Shortening) {
         routes.min_tokens = random.random_range(16..=30);

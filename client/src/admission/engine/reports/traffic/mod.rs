@@ -261,6 +261,7 @@ mod tests {
             reason,
             reset_at_ms: None,
             retry_after_ms: None,
+            may_degrade: false,
         }
     }
 
