@@ -87,7 +87,11 @@ fn entry(text: &str) -> Entry {
 
 /// The tools of a request, also those that items of its input add.
 fn tools(body: &Body) -> impl Iterator<Item = Entry> {
-    entries(body, "tools").chain(body.find_raw_values(&["input", "*", "tools", "*"]).map(entry))
+    // An agent sends many functions with long schemas. They have no fee, and their types are quick to find.
+    let is_function = |kind: &str| matches!(kind, r#""function""# | r#""custom""#);
+    let has_others = !body.find_raw_values(&["tools", "*", "type"]).all(is_function);
+    let listed = has_others.then(|| entries(body, "tools")).into_iter().flatten();
+    listed.chain(body.find_raw_values(&["input", "*", "tools", "*"]).map(entry))
 }
 
 /// The model that makes pictures for a tool that names none.

@@ -207,10 +207,10 @@ fn a_container_counts_once_for_each_gigabyte() {
 fn the_price_of_a_container_whose_size_is_unknown_is_uncertain() {
     let answer = json!({"output": [{"type": "code_interpreter_call"}], "usage": usage(json!({}))});
     for (tool, wanted_marks) in [
-        (json!({"container": {"type": "auto"}}), vec![]),
-        (json!({"container": "cntr_1"}), vec!["container=reused"]),
+        (json!({"type": "code_interpreter", "container": {"type": "auto"}}), vec![]),
+        (json!({"type": "code_interpreter", "container": "cntr_1"}), vec!["container=reused"]),
         (
-            json!({"environment": {"type": "container_reference", "container_id": "cntr_1"}}),
+            json!({"type": "shell", "environment": {"type": "container_reference", "container_id": "cntr_1"}}),
             vec!["container=reused"],
         ),
     ] {
