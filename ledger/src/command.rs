@@ -53,8 +53,15 @@ impl Command {
     #[inline]
     #[must_use]
     pub fn sent_by(mut self, sender: Option<&Sender>) -> Command {
+        self.set_sender(sender);
+        self
+    }
+
+    /// [`Command::sent_by`] in place. A command is large, so each move costs time.
+    #[inline]
+    pub fn set_sender(&mut self, sender: Option<&Sender>) {
         let tenant = if let Some(Sender::Caller(tenant)) = sender { Some(tenant) } else { None };
-        match &mut self {
+        match self {
             Command::Reserve(reserve) => reserve.by_gateway = sender == Some(&Sender::Gateway),
             Command::Report(report) => report.by = sender.filter(|_| tenant.is_none()).cloned(),
             Command::Start(Start { caller, .. })
@@ -66,7 +73,6 @@ impl Command {
             | Command::ReportUnknown(ReportUnknown { caller, .. }) => *caller = tenant.cloned(),
             _ => {}
         }
-        self
     }
 
     /// What [`Command::sent_by`] has kept of the sender.
@@ -98,7 +104,14 @@ impl Command {
     #[inline]
     #[must_use]
     pub fn with_labels(mut self, sent: SentLabels) -> Command {
-        match &mut self {
+        self.set_labels(sent);
+        self
+    }
+
+    /// [`Command::with_labels`] in place.
+    #[inline]
+    pub fn set_labels(&mut self, sent: SentLabels) {
+        match self {
             Command::Reserve(reserve) => reserve.request.labels = sent,
             Command::Report(report) => report.request.labels = sent,
             Command::Freeze(Freeze { labels, .. }) | Command::Unfreeze(Unfreeze { labels, .. }) => {
@@ -107,7 +120,6 @@ impl Command {
             Command::Adjust(adjust) => adjust.labels = sent.all(),
             _ => {}
         }
-        self
     }
 
     /// The labels that the command names, without those of a credential.
@@ -129,13 +141,19 @@ impl Command {
     /// The command with these other names of its model in place of its own, if it has any.
     #[must_use]
     pub fn with_other_names(mut self, other_names: OtherNames) -> Command {
-        match &mut self {
+        self.set_other_names(other_names);
+        self
+    }
+
+    /// [`Command::with_other_names`] in place.
+    #[inline]
+    pub fn set_other_names(&mut self, other_names: OtherNames) {
+        match self {
             Command::Reserve(reserve) => reserve.request.other_names = other_names,
             Command::Report(report) => report.request.other_names = other_names,
             Command::IssueShard(issue) => issue.other_names = other_names,
             _ => {}
         }
-        self
     }
 
     /// The other names of the model of a reserve, a report or a shard.

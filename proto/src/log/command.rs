@@ -137,10 +137,10 @@ pub(super) fn decode_command(
         _ => {}
     }
     command.set_details(decode_details(&wire.details)?);
-    Ok(command
-        .with_other_names(decode_names_in_options(wire.options.as_ref())?)
-        .with_labels(decode_sent(&wire.labels, &wire.credential_labels)?)
-        .sent_by(by.as_ref()))
+    command.set_other_names(decode_names_in_options(wire.options.as_ref())?);
+    command.set_labels(decode_sent(&wire.labels, &wire.credential_labels)?);
+    command.set_sender(by.as_ref());
+    Ok(command)
 }
 
 /// The active rules version decides which documents are valid, and every running node supports it (`RaiseRules`). So a

@@ -117,7 +117,7 @@ impl Caller {
         let of_credential = cx.replica().read(|book| self.own_labels(book));
         if !of_credential.is_empty() {
             let labels = SentLabels { named: command.labels().clone(), of_credential };
-            *command = std::mem::replace(command, Command::Tick).with_labels(labels);
+            command.set_labels(labels);
         }
         Ok(())
     }

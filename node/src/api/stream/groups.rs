@@ -82,12 +82,7 @@ impl CommandGroup {
             hidden,
         });
         self.room = self.room.saturating_sub(command.cost());
-        // A command is large, and `sent_by` would copy it twice.
-        if by.is_none() {
-            self.commands.push(command);
-        } else {
-            self.commands.push(command.sent_by(by.as_ref()));
-        }
+        self.commands.push_mut(command).set_sender(by.as_ref());
     }
 
     /// Separates the commands that the applied book may refuse, so that the others need not wait for that check.
