@@ -81,6 +81,10 @@ pub const CREDENTIALS_CACHED_MAX: usize = 100_000;
 /// How long a credential is valid without asking the ledger again. Events report most changes sooner.
 pub const CREDENTIAL_TTL: Duration = Duration::from_secs(30);
 
+/// A child key is looked up for each request, since no event reports its removal. Without the ledger, it stays valid until it has
+/// been unused for this long. So a removed child whose sandbox has ended does not come back in a later outage.
+pub const CHILD_KEY_IDLE: Duration = Duration::from_secs(300);
+
 /// How long an unknown credential is refused without asking the ledger again.
 pub const UNKNOWN_CREDENTIAL_TTL: Duration = Duration::from_secs(1);
 

@@ -223,6 +223,15 @@ pub const WEBHOOK_SECRET_BYTES_MAX: usize = 64;
 pub const CREDENTIALS_MAX: usize = 1 << 20;
 /// The same before rules version 10.
 pub const CREDENTIALS_MAX_EARLIER: usize = 65_536;
+
+/// Most children of one key. One entry removes them all with their parent.
+pub const CHILD_KEYS_MAX: usize = 1_000;
+/// How long a child key lives unless its parent says otherwise.
+pub const CHILD_KEY_LIFE_MS: u64 = 3_600_000;
+/// A child's expiry is lowered, and not refused, if it is at most this much too late. The parent's clock may be ahead.
+pub const CHILD_KEY_LEEWAY_MS: u64 = 60_000;
+/// Most expired child keys that one entry removes.
+pub const CHILD_KEYS_EXPIRED_PER_ENTRY_MAX: usize = 64;
 /// Most labels of one plan, besides the built-in one.
 pub const LABELS_PER_PLAN_MAX: usize = 16;
 /// Longest name of a label.

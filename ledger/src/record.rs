@@ -124,6 +124,8 @@ pub struct Header {
     pub unarming_generations: u64,
     /// The same for rules version 16, before which a lowered bucket forgot what it lacked.
     pub refilling_generations: u64,
+    /// How many of the latest generations are *quiet*: they only change an amount of a child key, and have no event.
+    pub quiet_generations: u64,
     /// The digest of the book that the snapshot holds.
     pub digest: u128,
     /// How many records follow the header.

@@ -272,6 +272,9 @@ pub const LASTING_CREDITS: u32 = 17;
 /// A rejection says whether the request may go on if it is made cheaper.
 pub(crate) const DEGRADED_REFUSALS: u32 = 17;
 
+/// The option `makes_keys` of a key, and the command `SetChildKey`.
+pub const CHILD_KEYS: u32 = 17;
+
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: USAGE_RECORD, what: Cow::Borrowed("the usage record") };
 

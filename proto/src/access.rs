@@ -114,6 +114,8 @@ pub struct Rights {
     pub is_member: bool,
     /// Whether it is a person who leads a tenant or a group.
     pub is_lead: bool,
+    /// Whether it is a tenant's key that makes child keys.
+    pub is_parent: bool,
 }
 
 impl Rights {
@@ -142,13 +144,15 @@ pub struct Rule {
     pub members: bool,
     /// Whether leads may use it too, within their reach.
     pub leads: bool,
+    /// Whether keys that make child keys may use it too, for their children.
+    pub parents: bool,
 }
 
-const EVERYBODY: Rule = Rule { may: Everybody, members: true, leads: true };
+const EVERYBODY: Rule = Rule { may: Everybody, members: true, leads: true, parents: true };
 
 /// The rule for these roles, and those that include one of them.
 pub const fn only(roles: &'static [Role]) -> Rule {
-    Rule { may: Only(roles), members: false, leads: false }
+    Rule { may: Only(roles), members: false, leads: false, parents: false }
 }
 
 impl Rule {
@@ -161,11 +165,16 @@ impl Rule {
         Rule { members: true, leads: true, ..self }
     }
 
+    const fn or_parents(self) -> Rule {
+        Rule { parents: true, ..self }
+    }
+
     /// Whether a caller with these rights may use it. The node then limits members and leads to their reach.
     pub fn admits(self, rights: Rights) -> bool {
         rights.role.is_some_and(|role| self.may.admits(role))
             || rights.is_member && (self.members || self.may.admits(Caller))
             || rights.is_lead && self.leads
+            || rights.is_parent && self.parents
     }
 }
 
@@ -233,10 +242,12 @@ const RPCS: &[(&str, &[(&str, Rule)])] = &[
             ("ListWebhooks", only(&[Operator])),
             ("SetCredential", only(&[Operator]).or_members()),
             ("SetKey", only(&[Operator]).or_members()),
-            ("RemoveCredential", only(&[Operator]).or_members()),
+            ("RemoveCredential", only(&[Operator]).or_members().or_parents()),
             ("SetKeyExpiry", only(&[Operator]).or_members()),
-            ("GetCredential", only(&[Observer]).or_members()),
-            ("ListCredentials", only(&[Observer]).or_members()),
+            // The ledger refuses a key that makes no keys.
+            ("SetChildKey", only(&[Caller])),
+            ("GetCredential", only(&[Observer]).or_members().or_parents()),
+            ("ListCredentials", only(&[Observer]).or_members().or_parents()),
             ("FindCredential", only(&[Gateway])),
         ],
     ),
@@ -345,7 +356,7 @@ const RPCS: &[(&str, &[(&str, Rule)])] = &[
         "holdfast.v1.Search",
         &[
             ("Tenants", only(&[Observer]).or_leads()),
-            ("Keys", only(&[Observer]).or_members()),
+            ("Keys", only(&[Observer]).or_members().or_parents()),
             ("Balances", only(&[Observer]).or_leads()),
             ("Freezes", only(&[Gateway, Observer]).or_leads()),
             ("LastAudit", only(&[Observer])),
@@ -429,11 +440,11 @@ const GATEWAY_ROUTES: &[(&str, Rule)] = &[
     ("GET /api/admin/webhooks", only(&[Operator])),
     ("GET PUT DELETE /api/admin/webhook", only(&[Operator])),
     ("POST /api/admin/webhook/test", only(&[Operator])),
-    ("GET /api/admin/keys", only(&[Observer]).or_members()),
-    ("POST /api/admin/keys", only(&[Operator]).or_members()),
+    ("GET /api/admin/keys", only(&[Observer]).or_members().or_parents()),
+    ("POST /api/admin/keys", only(&[Operator]).or_members().or_parents()),
     ("POST /api/admin/key-file/check", only(&[Operator])),
-    ("GET /api/admin/keys/{id}", only(&[Observer]).or_members()),
-    ("DELETE /api/admin/keys/{id}", only(&[Operator]).or_members()),
+    ("GET /api/admin/keys/{id}", only(&[Observer]).or_members().or_parents()),
+    ("DELETE /api/admin/keys/{id}", only(&[Operator]).or_members().or_parents()),
     ("POST /api/admin/keys/{id}/rotate", only(&[Operator]).or_members()),
     ("POST /api/admin/keys/{id}/expiry", only(&[Operator]).or_members()),
     ("GET /api/admin/people", only(&[Observer]).or_members()),

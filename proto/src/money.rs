@@ -12,6 +12,11 @@ pub fn decimal(micros: i128) -> String {
     format!("{sign}{}.{:06}", micros / one, micros % one)
 }
 
+/// Money without a currency is in millionths. Nobody means so little.
+pub fn is_below_cent(bare_number: u64) -> bool {
+    (1..10_000).contains(&bare_number)
+}
+
 /// With the decimals that it needs, and at least two: `5.00`, `12.50`, `0.075`.
 pub fn short_decimal(micros: u64) -> String {
     let text = decimal(micros.into());

@@ -252,6 +252,15 @@ fn credentials() {
         actor: "ops".parse().unwrap(),
     };
     check(Command::SetKeyExpiry(expiry), "08011a0ff2050c0a0367773110051a036f7073");
+    let child = holdfast_ledger::credential::SetChildKey {
+        id: "a.b".parse().unwrap(),
+        parent_secret_hash: holdfast_ledger::credential::SecretHash([1; 32]),
+        secret_hash: holdfast_ledger::credential::SecretHash([2; 32]),
+        expires_at_ms: Some(5),
+        amounts: Vec::new(),
+    };
+    let hashes = format!("1220{}1a20{}", "01".repeat(32), "02".repeat(32));
+    check(Command::SetChildKey(Box::new(child)), &format!("08011a4efa054b0a03612e62{hashes}2005"));
     check(Command::RemoveCredential(RemoveCredential { id, actor }), "08011a0dfa010a0a0367773112036f7073");
 }
 
@@ -496,7 +505,12 @@ fn labels_and_amounts() {
     let credential =
         Credential { secret_hash: SecretHash([7; 32]), holder, label: String::new(), expires_at_ms: None };
     let set = SetCredential { id: "k1".parse().unwrap(), credential, actor: actor() };
-    let options = KeyOptions { forward_only: true, names_users: true, labels: label("project", "shop") };
+    let options = KeyOptions {
+        forward_only: true,
+        names_users: true,
+        labels: label("project", "shop"),
+        ..KeyOptions::default()
+    };
     check(
         Command::SetKey(Box::new(SetKey { set, options, amounts: vec![(key.limit, amount)] })),
         "08011a5afa03570a330a026b3112280a200707070707070707070707070707070707070707070707070707070707070707120461636d651a036f70731215080110011a0f0a0770726f6a656374120473686f701a090a036361701a020832",

@@ -136,6 +136,7 @@ fn header() {
         earlier_generations: 0,
         unarming_generations: 0,
         refilling_generations: 0,
+        quiet_generations: 0,
     };
     check(
         Record::Header(header),
@@ -671,7 +672,10 @@ fn labels_and_amounts() {
         "ba04180a0461636d6512090a0372756e12027231180922036f7073",
     );
     check(
-        Record::Value(3, LiveValue { tenant: tenant(), label: labels, lane: Lane::Shadow, used_ms: 9 }),
+        Record::Value(
+            3,
+            LiveValue { tenant: tenant(), label: labels, lane: Lane::Shadow, used_ms: 9, is_of_child: false },
+        ),
         "c204170803120461636d651a090a0372756e1202723120012809",
     );
 }

@@ -216,8 +216,12 @@ impl Search<'_> {
         while let Some(after) = next {
             let page = self.client.credentials_page(&after).await?;
             for key in page.credentials {
-                if self.client.has_expired(key.expires_at_ms) {
+                // Only its parent can change a child, so the warning names the parent.
+                if self.client.has_expired(key.expires_at_ms) || key.parent.is_some() {
                     continue;
+                }
+                if let Some(name) = key.makes_keys {
+                    self.note(Reference::LabelOfKey(name), || key.id.clone());
                 }
                 for v1::Label { name, value } in key.labels {
                     if !self.note(Reference::LabelOfKey(name.clone()), || key.id.clone()) {

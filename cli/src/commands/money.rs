@@ -79,9 +79,8 @@ pub fn resolve_limit_amount(typed: &Amount, limit: &LimitId, plan: Option<&Plan>
     Ok(number)
 }
 
-/// Money without a currency is in millionths. Nobody means so little.
 fn is_below_cent(typed: &Amount) -> bool {
-    matches!(typed, Amount::Number(1..10_000))
+    matches!(typed, Amount::Number(number) if holdfast_proto::money::is_below_cent(*number))
 }
 
 /// The money format for a result with amounts of these units.

@@ -1,5 +1,6 @@
 //! `holdfast up`: a whole installation in one process.
 
+mod agents;
 mod defaults;
 mod first_plan;
 mod money;

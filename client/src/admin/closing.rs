@@ -80,7 +80,7 @@ impl Client {
         Ok(freezes)
     }
 
-    /// All keys of a tenant, or of one of its users.
+    /// All keys of a tenant, or of one of its users, without child keys.
     pub async fn list_keys_of(
         &self,
         tenant: &TenantId,
@@ -91,7 +91,8 @@ impl Client {
         let mut keys = Vec::new();
         loop {
             let page = self.search_keys(request.clone()).await?;
-            keys.extend(page.credentials);
+            // Children end with their parent.
+            keys.extend(page.credentials.into_iter().filter(|key| key.parent.is_none()));
             if page.next.is_empty() {
                 return Ok(keys);
             }

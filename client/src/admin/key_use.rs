@@ -48,6 +48,11 @@ impl LastUse {
     }
 }
 
+/// The rows of a child have its parent's key.
+fn has_own_rows(key: &v1::CredentialEntry) -> bool {
+    key.tenant.is_some() && key.parent.is_none()
+}
+
 impl Client {
     /// The last use of each key, in the same order.
     pub async fn find_last_uses(&self, keys: &[v1::CredentialEntry]) -> Vec<LastUse> {
@@ -58,7 +63,7 @@ impl Client {
         }
         let judge = |key: &v1::CredentialEntry| match search.days.remove(&key.id) {
             Some(day) => LastUse::Day(day),
-            None if key.tenant.is_some() && key.created_at_ms >= search.complete_from_ms => LastUse::Never,
+            None if has_own_rows(key) && key.created_at_ms >= search.complete_from_ms => LastUse::Never,
             None => LastUse::Unknown,
         };
         keys.iter().map(judge).collect()
@@ -93,9 +98,8 @@ impl Client {
         until_ms: u64,
         search: &mut Search,
     ) -> Result<(), CallError> {
-        let may_have_rows = |key: &&v1::CredentialEntry| {
-            key.tenant.is_some() && (until_ms == 0 || key.created_at_ms < until_ms)
-        };
+        let may_have_rows =
+            |key: &&v1::CredentialEntry| has_own_rows(key) && (until_ms == 0 || key.created_at_ms < until_ms);
         let open: Vec<&v1::CredentialEntry> =
             keys.iter().filter(may_have_rows).filter(|key| !search.days.contains_key(&key.id)).collect();
         for keys in open.chunks(KEYS_PER_REPORT) {

@@ -235,6 +235,28 @@ impl Client {
         Ok(IssuedKey { secret, entry: (&row).into(), revision: answer.revision })
     }
 
+    /// Makes the child `PARENT.NAME` of this client's key. If it exists, it gets a new secret, expiry and amounts. `expires_at_ms`
+    /// is the ledger's time. `None`: in an hour.
+    pub async fn issue_child_key(
+        &self,
+        id: &CredentialId,
+        expires_at_ms: Option<u64>,
+        amounts: Vec<v1::WrittenAmount>,
+    ) -> Result<IssuedKey, KeyError> {
+        let secret = new_secret(id).map_err(KeyError::Id)?;
+        let secret_hash = SecretHash::of(&secret).0.to_vec().into();
+        let request = v1::SetChildKeyRequest { id: id.to_string(), secret_hash, expires_at_ms, amounts };
+        match self.unary(Kind::Once, request, methods::PLANS_SET_CHILD_KEY).await {
+            Ok(answer) => Ok(IssuedKey {
+                secret,
+                entry: answer.credential.unwrap_or_default(),
+                revision: answer.revision,
+            }),
+            Err(error) if error.reason() == Some(ErrorReason::Conflict) => Err(KeyError::Exists),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Changes when a key expires, by the ledger's time. `None`: never. Its secret stays.
     ///
     /// # Errors

@@ -10,8 +10,8 @@ use holdfast_client::{CallError, ErrorReason, Failure, Unit, v1};
 use holdfast_proto::figures::add_cost_at;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
-use holdfast_proto::v1::explain_response::Decision;
 
+use super::spent::SpentMoney;
 use super::{Prediction, Trial, find_refusal};
 use crate::answer::{ErrorAnswer, check_model, format_for_message};
 use crate::config::{GatewayConfig, PathRule};
@@ -231,38 +231,23 @@ impl Trial<'_> {
         group: &Group,
         rule: &PathRule,
     ) -> Result<Option<Prediction>, CallError> {
-        let Some((limit, rewrite)) = self.find_rewrite_for_refusal(first).filter(|_| rule.runs_anywhere())
-        else {
+        let Some(spent) = SpentMoney::find(self, first).filter(|_| rule.runs_anywhere()) else {
             return Ok(None);
         };
-        let Some(tokens) = first.request.amounts.get(Unit::Tokens) else { return Ok(None) };
-        let most =
-            rewrite.max_tokens.map_or(tokens, |most| tokens.min(self.prompt_tokens.saturating_add(most)));
-        let cheaper =
-            self.policy.find_cheaper_model(rewrite, candidates.in_group(group).map(Candidate::model));
+        let models = candidates.in_group(group).map(Candidate::model);
+        let mut cheaper = self.policy.find_cheaper_model(spent.rewrite, models);
         let upstreams = cheaper
             .map_or_else(Vec::new, |name| self.list_upstreams_of_cheaper(site, &first.request, name, rule));
-        let change = match cheaper {
-            Some(name) if !upstreams.is_empty() => {
-                candidates.replace(group, upstreams, cheaper);
-                format!("the model {name}")
-            }
-            _ if most < tokens => "a shorter answer".to_owned(),
-            _ => return Ok(None),
-        };
-        let mut request = first.request.clone();
-        request.amounts = request.amounts.with(Unit::Tokens, most);
-        request.amounts.set(Unit::Micros, None);
-        request.minimum = request.minimum.capped_at(&request.amounts);
-        request.minimum.set(Unit::Micros, None);
-        let mut second = self.predict_group(site, &request, candidates, group, rule).await?;
-        if let Some(Decision::Admitted(tier)) = &mut second.answer.decision {
-            *tier = v1::Tier::DegradedHeavy.into();
+        if upstreams.is_empty() {
+            cheaper = None;
+        } else {
+            candidates.replace(group, upstreams, cheaper);
         }
-        second.warnings.push(format!(
-            "too little of {limit} is left, so this decision is for {change}. A program that reserves by itself would be refused"
-        ));
-        Ok(Some(second))
+        if cheaper.is_none() && !spent.is_shorter {
+            return Ok(None);
+        }
+        let second = self.predict_group(site, &spent.request, candidates, group, rule).await?;
+        Ok(Some(spent.describe(second, cheaper)))
     }
 
     fn list_upstreams_of_cheaper(

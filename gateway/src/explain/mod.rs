@@ -8,16 +8,16 @@
 mod fallbacks;
 mod forwarded;
 mod planned;
+mod spent;
 
 use std::collections::BTreeSet;
 
 use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::usage::is;
-use holdfast_client::{CallError, Client, Failure, Key, Tier, v1};
+use holdfast_client::{CallError, Client, Failure, Key, v1};
 use holdfast_proto::json::explained_refusal;
 use holdfast_proto::ledger::command::Request;
-use holdfast_proto::ledger::ids::{LimitId, ModelName};
-use holdfast_proto::ledger::plan::Rewrite;
+use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::v1::explain_response::Decision;
 
 pub use self::forwarded::Site;
@@ -190,13 +190,6 @@ impl Trial<'_> {
             "this decision is for {opening} would hold {held} tokens on the rates, and would {}",
             other.describe()
         )))
-    }
-
-    /// The limit that has refused, and the changes with which a forwarded request would reserve once more.
-    fn find_rewrite_for_refusal(&self, refused: &Prediction) -> Option<(LimitId, &Rewrite)> {
-        let rejection =
-            find_refusal(&refused.answer)?.facts.rejection.filter(|rejection| rejection.may_degrade)?;
-        Some((rejection.limit, self.policy.find_rewrite(&refused.request, Tier::DegradedHeavy)?))
     }
 
     /// The upstreams that have lately answered the model of a request. Empty if the caller sees no such row of the usage record.

@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::{CallError, ErrorReason, Failure, v1};
+use holdfast_proto::figures::add_cost_at;
+use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::command::Request;
-use holdfast_proto::ledger::ids::ModelName;
 
-use super::{Prediction, Trial};
+use super::spent::SpentMoney;
+use super::{Prediction, Trial, find_refusal};
 use crate::answer::format_for_message;
 use crate::config::Requests;
 use crate::forecast::{QuotaTarget, forecast_first_turn, predict_rate_tokens};
@@ -52,15 +54,47 @@ impl Trial<'_> {
                 format_for_message(upstream)
             ));
         }
-        if let Some((_, rewrite)) = self.find_rewrite_for_refusal(&prediction)
-            && let Some(cheaper) =
-                self.policy.find_cheaper_model(rewrite, request.model.iter().map(ModelName::as_str))
-        {
-            prediction.warnings.push(format!(
-                "this decision is for a program that reserves by itself. Holdfast's gateway would reserve once more, for the model {cheaper}"
-            ));
+        if let Some(second) = self.predict_degraded_from_plan(&prediction, upstream).await? {
+            prediction = second;
         }
         Ok(Prediction { model_refusal, ..prediction })
+    }
+
+    /// Asks for the second reservation that follows if only spent money has refused the first. `None`: none follows.
+    async fn predict_degraded_from_plan(
+        &self,
+        first: &Prediction,
+        upstream: Option<&str>,
+    ) -> Result<Option<Prediction>, CallError> {
+        let Some((spent, asked)) = SpentMoney::find(self, first).zip(first.request.model.as_ref()) else {
+            return Ok(None);
+        };
+        let mut cheaper = self.policy.find_cheaper_model(spent.rewrite, std::iter::once(asked.as_str()));
+        if let Some(name) = cheaper {
+            let mut direct = Request {
+                model: Some(name.clone()),
+                other_names: OtherNames::default(),
+                ..spent.request.clone()
+            };
+            let is_allowed = self.check_allowed_models(&direct).is_none();
+            let has_cost = self.policy.complete_request(&mut direct, self.prompt_tokens, None);
+            let refusal = find_refusal(&self.ask_ledger(&direct, None, None).await?);
+            let is_frozen = refusal.is_some_and(|refusal| refusal.reason == ErrorReason::RejectedFrozen);
+            cheaper = (is_allowed && has_cost && !is_frozen).then_some(name);
+        }
+        if cheaper.is_none() && !spent.is_shorter {
+            return Ok(None);
+        }
+        let mut request = spent.request.clone();
+        let price = self.policy.price(cheaper.unwrap_or(asked).as_str());
+        add_cost_at(
+            &mut request,
+            price.as_deref(),
+            self.prompt_tokens,
+            &Vec::from_iter(upstream.map(str::to_owned)),
+        );
+        let answer = self.ask_ledger(&request, None, Some(v1::ExplainLines::default())).await?;
+        Ok(Some(spent.describe(Prediction::new(answer, request), cheaper)))
     }
 
     /// The attempts at `upstream`, or else at each upstream that a quota of the model names.

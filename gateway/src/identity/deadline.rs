@@ -8,7 +8,7 @@ use holdfast_tls::Peer;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Caller, CredentialLookup, Credentials};
+use super::{CachedCaller, Caller, Credentials};
 use crate::answer::ErrorAnswer;
 
 impl Credentials {
@@ -37,8 +37,8 @@ impl Credentials {
         let lookup = tokio::spawn(lookup);
 
         let hash: [u8; 32] = Sha256::digest(key).into();
-        match self.callers.get(&hash).map(|cached| cached.lookup).filter(CredentialLookup::stays_valid) {
-            Some(last) => self.check_lookup(last),
+        match self.callers.get(&hash).filter(CachedCaller::stays_valid) {
+            Some(last) => self.check_lookup(last.lookup),
             None => timeout_at(until, lookup).await.ok().and_then(Result::ok).unwrap_or_else(no_answer),
         }
     }
@@ -57,7 +57,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::identity::CachedCaller;
+    use crate::identity::CredentialLookup;
 
     #[tokio::test]
     async fn an_old_answer_counts_if_the_ledger_is_silent() {

@@ -26,7 +26,7 @@ use holdfast_client::{CallError, Client, ErrorReason, Labels};
 use holdfast_oidc::{Person, Verifier, is_token};
 use holdfast_proto::access::Role;
 use holdfast_proto::ledger::credential::KeyOptions;
-use holdfast_proto::ledger::ids::{ActorName, IdError, TenantId, UserId};
+use holdfast_proto::ledger::ids::{ActorName, CredentialId, IdError, TenantId, UserId};
 use holdfast_proto::ledger::labels::KEY;
 use holdfast_proto::spelling::Spelling;
 use holdfast_tls::Peer;
@@ -34,7 +34,7 @@ use quick_cache::sync::Cache;
 use sha2::{Digest, Sha256};
 
 use crate::answer::ErrorAnswer;
-use crate::limits::{CREDENTIAL_TTL, CREDENTIALS_CACHED_MAX, UNKNOWN_CREDENTIAL_TTL};
+use crate::limits::{CHILD_KEY_IDLE, CREDENTIAL_TTL, CREDENTIALS_CACHED_MAX, UNKNOWN_CREDENTIAL_TTL};
 use crate::llm::APIS;
 
 pub(crate) use certificates::OwnCertificates;
@@ -54,6 +54,8 @@ pub enum Caller {
         forward_only: bool,
         /// Whether it may name the user of a forwarded request.
         names_users: bool,
+        /// Whether its key makes child keys, or is one.
+        kinship: Kinship,
         /// The labels of its key, with the key's name. A certificate has none.
         labels: Labels,
         /// Whether an operator has frozen its person, who can then only cancel work.
@@ -67,6 +69,17 @@ pub enum Caller {
     Observer(ActorName),
 }
 
+/// The place of a tenant's key among parents and children.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kinship {
+    /// It is neither.
+    None,
+    /// It makes child keys.
+    Parent,
+    /// It is the child with this id. Its label `key` names its parent.
+    Child(CredentialId),
+}
+
 impl Caller {
     /// A tenant or a user that has no key.
     pub(crate) fn without_key(tenant: TenantId, user: Option<UserId>) -> Caller {
@@ -75,6 +88,7 @@ impl Caller {
             user,
             forward_only: false,
             names_users: false,
+            kinship: Kinship::None,
             labels: Labels::NONE,
             is_frozen: false,
         }
@@ -83,8 +97,17 @@ impl Caller {
     /// The name of the caller's credential.
     fn name(&self) -> Option<&str> {
         match self {
+            Caller::Tenant { kinship: Kinship::Child(id), .. } => Some(id.as_str()),
             Caller::Tenant { labels, .. } => labels.get(KEY),
             Caller::Operator(name) | Caller::Gateway(name) | Caller::Observer(name) => Some(name.as_str()),
+        }
+    }
+
+    /// For a child key: the name of its parent.
+    pub(crate) fn parent(&self) -> Option<&str> {
+        match self {
+            Caller::Tenant { kinship: Kinship::Child(_), labels, .. } => labels.get(KEY),
+            _ => None,
         }
     }
 
@@ -160,10 +183,27 @@ enum CredentialLookup {
     Nobody,
 }
 
-impl CredentialLookup {
-    /// Whether this result still counts while the ledger does not answer. An unknown secret may belong to a new key by now.
+impl CachedCaller {
+    fn new(lookup: CredentialLookup, doubted: u64) -> CachedCaller {
+        let life = match &lookup {
+            _ if lookup.is_child() => CHILD_KEY_IDLE,
+            CredentialLookup::Caller(..) => CREDENTIAL_TTL,
+            // A new credential may not be known on every member yet, so a refusal is remembered only briefly.
+            _ => UNKNOWN_CREDENTIAL_TTL,
+        };
+        CachedCaller { until: Instant::now() + life, doubted, lookup }
+    }
+
+    /// Whether it still counts while the ledger does not answer. An unknown secret may belong to a new key by now.
     fn stays_valid(&self) -> bool {
-        !matches!(self, CredentialLookup::Nobody)
+        !matches!(self.lookup, CredentialLookup::Nobody)
+            && (!self.lookup.is_child() || Instant::now() < self.until)
+    }
+}
+
+impl CredentialLookup {
+    fn is_child(&self) -> bool {
+        matches!(self, CredentialLookup::Caller(caller, _) if caller.parent().is_some())
     }
 }
 
@@ -305,25 +345,29 @@ impl Credentials {
             Some(cached)
                 if Instant::now() < cached.until
                     && cached.doubted == doubted
+                    && !cached.lookup.is_child()
                     && !self.has_just_expired(&cached.lookup) =>
             {
                 cached.lookup
             }
-            cached => match (self.find(secret).await, cached.map(|cached| cached.lookup)) {
-                (Ok(lookup), _) => {
-                    // A new credential may not be known on every member yet, so a refusal is remembered only briefly.
-                    let is_valid = matches!(lookup, CredentialLookup::Caller(..));
-                    let until =
-                        Instant::now() + if is_valid { CREDENTIAL_TTL } else { UNKNOWN_CREDENTIAL_TTL };
-                    self.callers.insert(hash, CachedCaller { until, doubted, lookup: lookup.clone() });
+            cached => {
+                let (lookup, is_to_keep) = match self.find(secret).await {
+                    Ok(lookup) => (lookup, true),
+                    Err(error) => {
+                        let last = cached.filter(CachedCaller::stays_valid).ok_or(error)?.lookup;
+                        let is_child = last.is_child();
+                        (last, is_child)
+                    }
+                };
+                if is_to_keep {
+                    self.callers.insert(hash, CachedCaller::new(lookup.clone(), doubted));
                     // The answer may be older than a change that became known meanwhile.
                     if self.changes.load(Ordering::SeqCst) != changes_before {
                         self.callers.remove(&hash);
                     }
-                    lookup
                 }
-                (Err(error), last) => last.filter(CredentialLookup::stays_valid).ok_or(error)?,
-            },
+                lookup
+            }
         };
         self.check_lookup(lookup)
     }
@@ -400,13 +444,20 @@ fn caller_of(entry: &CredentialEntry) -> Result<Caller, ErrorAnswer> {
         let options = KeyOptions::try_from(entry);
         let options =
             options.map_err(|error| ErrorAnswer::ledger_unavailable(&Outage::other(error.to_string())))?;
+        let id: CredentialId = entry.id.parse().map_err(invalid_entry)?;
+        let kinship = match (&options.parent, &options.makes_keys) {
+            (Some(_), _) => Kinship::Child(id.clone()),
+            (None, Some(_)) => Kinship::Parent,
+            (None, None) => Kinship::None,
+        };
         return Ok(Caller::Tenant {
+            kinship,
             tenant: tenant.parse().map_err(invalid_entry)?,
             user,
             forward_only: options.forward_only,
             names_users: options.names_users,
             is_frozen: entry.person_frozen,
-            labels: options.labels_of(&entry.id.parse().map_err(invalid_entry)?),
+            labels: options.labels_of(&id),
         });
     }
     let name: ActorName = entry.id.parse().map_err(invalid_entry)?;
@@ -438,7 +489,9 @@ impl CredentialCache for Credentials {
         // A secret that was refused may be one of these credentials now.
         self.callers.retain(|_, cached| match &cached.lookup {
             CredentialLookup::Caller(caller, _) => {
-                caller.name().is_some_and(|name| !names.contains(name)) && !is_of_person(caller)
+                caller.name().is_some_and(|name| !names.contains(name))
+                    && caller.parent().is_none_or(|parent| !names.contains(parent))
+                    && !is_of_person(caller)
             }
             CredentialLookup::Expired | CredentialLookup::Ended(_) | CredentialLookup::Nobody => false,
         });
@@ -545,10 +598,21 @@ mod tests {
         remember("hf_known", Some(operator.clone()));
         remember("hf_removed", None);
         remember("hf_changed", Some(Caller::Gateway("edge".parse().unwrap())));
+        // A child counts only while it is in use, and ends with its parent.
+        let mut child = Caller::without_key("acme".parse().unwrap(), None);
+        if let Caller::Tenant { kinship, labels, .. } = &mut child {
+            *kinship = Kinship::Child("edge.t7".parse().unwrap());
+            *labels = Labels::new([(KEY, "edge")]).unwrap();
+        }
+        remember("hf_idle", Some(child.clone()));
+        assert!(credentials.identify_by_secret("hf_idle").await.is_err());
+        let active = CachedCaller::new(CredentialLookup::Caller(Arc::new(child.clone()), None), 0);
+        credentials.callers.insert(Sha256::digest("hf_child").into(), active);
+        assert_eq!(*credentials.identify_by_secret("hf_child").await.unwrap(), child);
         // Where keys are made all day, a change of one must not cost the others their answers.
         credentials.forget(&BTreeSet::from(["edge"]), &BTreeSet::new());
         assert_eq!(*credentials.identify_by_secret("hf_known").await.unwrap(), operator);
-        for secret in ["hf_removed", "hf_new", "hf_changed"] {
+        for secret in ["hf_removed", "hf_new", "hf_changed", "hf_child"] {
             assert_eq!(
                 credentials.identify_by_secret(secret).await.unwrap_err().code(),
                 "limiter_unavailable"

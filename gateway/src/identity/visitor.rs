@@ -11,7 +11,7 @@ use holdfast_proto::access::{May, Rights, Role};
 use holdfast_proto::ledger::ids::{TenantId, UserId};
 use holdfast_tls::Peer;
 
-use super::{Caller, Credentials, Identity};
+use super::{Caller, Credentials, Identity, Kinship};
 use crate::answer::ErrorAnswer;
 
 /// Somebody who has proved who they are. It has no `Debug`, since it holds the secret.
@@ -118,6 +118,7 @@ impl Visitor {
             user: Some(person.user.clone()),
             forward_only: true,
             names_users: false,
+            kinship: Kinship::None,
             labels: person.labels_as_key(),
             is_frozen: person.is_frozen,
         });
@@ -156,7 +157,13 @@ impl Visitor {
 
     /// What the table of access asks for.
     pub(crate) fn rights(&self) -> Rights {
-        Rights { role: self.role(), ..self.person.as_deref().map(Person::rights).unwrap_or_default() }
+        let is_parent =
+            matches!(self.tenant_caller.as_deref(), Some(Caller::Tenant { kinship: Kinship::Parent, .. }));
+        Rights {
+            role: self.role(),
+            is_parent,
+            ..self.person.as_deref().map(Person::rights).unwrap_or_default()
+        }
     }
 
     /// The name of the highest right.

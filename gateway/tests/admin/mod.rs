@@ -1,6 +1,7 @@
 //! The admin API, with a real cluster and an identity provider.
 
 mod changes;
+mod children;
 mod examples;
 mod explain;
 mod forms;

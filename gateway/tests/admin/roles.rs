@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_node::config::AccessMode;
 use serde_json::{Value, json};
 
-use super::{Company, OPERATOR, usual_plan};
+use super::{Company, OPERATOR};
 use crate::api::schemas::Schemas;
 use crate::client::Answer;
 
@@ -15,6 +15,7 @@ const SUBJECTS: [(&str, &str); 3] = [("acme", "ada"), ("acme", "bob"), ("zeta", 
 /// Who may use an operation for each of [`SUBJECTS`], or for everything if it has no subject.
 ///
 /// N has no credential, C is a tenant's key, M a member, L a lead, G a group's lead, W a gateway, O an observer and P an operator.
+/// B is a key that makes keys, and K its child. They may do what C may, and B also [`LIST_OF_CHILDREN`].
 const OWN: &[&str] = &["CMLGWOP", "LGWOP", "WOP"];
 const OWN_OF_PEOPLE: &[&str] = &["MLGOP", "LGOP", "OP"];
 const OWN_CHANGE: &[&str] = &["MLGP", "LGP", "P"];
@@ -180,7 +181,7 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
     ),
     ("diffPlan", "POST /plan/diff", r#"{"document": "$ID"}"#, &["OP"]),
     ("applyPlan", "PUT /plan", r#"{"document": "$ID"}"#, &["P"]),
-    ("rollBackPlan", "POST /plan/rollback", r#"{"to": 1}"#, &["P"]),
+    ("rollBackPlan", "POST /plan/rollback", r#"{"to": 2}"#, &["P"]),
     ("getPlanStatus", "GET /plan/status", "", &["OP"]),
     ("listPlans", "GET /plans", "", &["OP"]),
     ("getPlanVersion", "GET /plans/1", "", &["OP"]),
@@ -195,6 +196,9 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
     ("listShards", "GET /shards", "", &["OP"]),
     ("findError", "GET /errors/$ID >errors", "", OWN),
 ];
+
+/// All other requests about keys name no child, so a parent may not make them. `children.rs` tries those that do.
+const LIST_OF_CHILDREN: &str = "GET /keys";
 
 /// Operations that change nothing, though they are no `GET`.
 const QUESTIONS: [&str; 9] = [
@@ -257,7 +261,8 @@ async fn prepare(company: &Company, operation: &str, (tenant, user): (&str, &str
             return running.detach().id.to_string();
         }
         "checkPlan" | "editPlan" | "diffPlan" | "applyPlan" => {
-            return usual_plan().replace("20 EUR", "21 EUR").replace('"', "'").replace('\n', "\\n");
+            let plan = company.ledger.plan(None).await.unwrap().document;
+            return plan.replace("20 EUR", "21 EUR").replace('"', "'").replace('\n', "\\n");
         }
         _ => {}
     }
@@ -278,8 +283,12 @@ async fn roles(company: &Company) -> Vec<Role> {
     let key = company
         .ask(201, OPERATOR, "POST /keys", json!({"id": "ada-key", "tenant": "acme", "user": "ada"}))
         .await;
-    let roles: [(char, String, &str, &[&str]); 8] = [
+    let parent = company.make_parent(json!({"user": "ada"})).await;
+    let child = company.make_child(&parent, json!({"name": "t7"})).await;
+    let roles: [(char, String, &str, &[&str]); 10] = [
         ('N', String::new(), "", &["acme", "zeta"]),
+        ('B', parent, "boss", &["zeta", "zoe", "sales", "\"bob", "ada-key"]),
+        ('K', child, "boss.t7", &["zeta", "zoe", "sales", "\"bob", "ada-key"]),
         ('C', key["secret"].as_str().unwrap().to_owned(), "ada-key", &["zeta", "zoe", "sales", "\"bob"]),
         ('M', company.member("acme", "ada"), "oidc:ada", &["zeta", "zoe", "sales", "\"bob"]),
         ('L', token(json!({"sub": "lee", "leads": ["acme"]})), "oidc:lee", &["zeta", "zoe", "sales"]),
@@ -306,6 +315,7 @@ fn fault_of_refusal(
     let is_refused = match answer.status.as_u16() {
         401 => role.letter == 'N',
         403 => role.letter != 'N',
+        400 => role.letter == 'B' && operation == "createKey",
         404 => operation == "getRequest",
         200 => list.is_some_and(|list| answer.document()[list] == json!([])),
         _ => false,
@@ -345,7 +355,19 @@ async fn ask_everything(mode: AccessMode) {
                         )
                 };
                 let (route, body) = (fill(route), serde_json::from_str(&fill(body)).unwrap_or(Value::Null));
-                let is_allowed = allowed.contains(role.letter);
+                let is_allowed = match role.letter {
+                    'B' if route == LIST_OF_CHILDREN
+                        || route == format!("{LIST_OF_CHILDREN}?tenant=acme&user=ada") =>
+                    {
+                        true
+                    }
+                    // The child has no rows of its own, and reads no others.
+                    'K' if route.contains("/usage/") && (list.is_some() || *operation == "getRequest") => {
+                        false
+                    }
+                    'B' | 'K' => allowed.contains('C'),
+                    letter => allowed.contains(letter),
+                };
                 if *operation == "unfreeze" {
                     company
                         .ask(

@@ -109,7 +109,7 @@ async fn a_spent_budget_goes_on_for_free_and_every_view_says_so() {
 
     // Only the request that no cheaper model saves counts as refused.
     assert_eq!(site.ask("acme", "large", Some(16_000), &[]).await.status, 429);
-    assert_eq!(rows(&site.gateway, "where=kind=refusals", 1).await[0]["model"], "large");
+    assert_eq!(rows(&site.gateway, "where=kind=refusals", 1).await[0]["refused"], 1);
     site.world.audit().await;
 }
 

@@ -12,7 +12,7 @@ use crate::command::{
     Reserve, ResolveUnknown, RollBack, SetCredential, SetKey, SetTenant, SetWebhook, Settle, Start, Unfreeze,
     UnreadablePlan,
 };
-use crate::credential::SetKeyExpiry;
+use crate::credential::{SetChildKey, SetKeyExpiry};
 use crate::dispute::ResolveDispute;
 use crate::event::Act;
 use crate::exact::Exact;
@@ -58,6 +58,7 @@ mod retire_member;
 mod reverse;
 mod roll_back;
 mod set_amount;
+mod set_child_key;
 mod set_credential;
 mod set_shard_key;
 mod set_tenant;
@@ -192,7 +193,11 @@ table::commands! {
     /// As [`Command::SetCredential`], for a tenant's key with its options and its own amounts.
     SetKey(Box<SetKey>) {
         apply: book.apply_set_key(it),
-        needs: needs_version(KEY_OPTIONS, "a key with options or amounts"),
+        needs: if it.options.makes_keys.is_some() {
+            needs_version(crate::rules::CHILD_KEYS, "a key that makes keys")
+        } else {
+            needs_version(KEY_OPTIONS, "a key with options or amounts")
+        },
         actor: Some(&mut it.set.actor),
     }
     /// Remove a credential. Its secret no longer works.
@@ -262,6 +267,12 @@ table::commands! {
         apply: book.apply_set_key_expiry(it),
         needs: needs_version(crate::rules::KEY_EXPIRIES, "a change of a key's expiry"),
         actor: Some(&mut it.actor),
+    }
+    /// A parent key makes a child key, or replaces the child's secret, expiry and amounts.
+    SetChildKey(Box<SetChildKey>) {
+        apply: book.apply_set_child_key(it),
+        needs: needs_version(crate::rules::CHILD_KEYS, "a child key"),
+        actor: None,
     }
 }
 

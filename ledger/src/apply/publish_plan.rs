@@ -40,18 +40,26 @@ impl Book {
         Ok(self.activate_plan(NewGeneration { document, plan, actor, forced, roll_back: None }))
     }
 
-    /// Refuses a command that expects another generation than the active one.
+    /// Refuses a command that expects another generation than the active one. Quiet generations do not count.
     pub(super) fn check_generation(&self, expected: Option<u64>) -> Result<(), Refusal> {
         let generation = self.header.generation;
         match expected {
-            Some(expected) if expected != generation => Err(Refusal::GenerationMismatch { generation }),
+            Some(expected) if !(self.announced_generation()..=generation).contains(&expected) => {
+                Err(Refusal::GenerationMismatch { generation })
+            }
             _ => Ok(()),
         }
+    }
+
+    /// The latest generation that an event has announced.
+    pub fn announced_generation(&self) -> u64 {
+        self.header.generation.minus(self.header.quiet_generations)
     }
 
     /// Begins the next generation, and returns it.
     pub(super) fn begin_next_generation(&mut self) -> u64 {
         self.header.generation.increase(1);
+        self.header.quiet_generations = 0;
         self.derived.wakes.begin_generation(self.header.generation);
         self.header.generation
     }

@@ -10,6 +10,7 @@ use crate::apply::invalid;
 use crate::apply::request_checks::no_plan_refusal;
 use crate::book::{Book, Version};
 use crate::event::EventKind;
+use crate::exact::Exact;
 use crate::labels::{AmountVersion, KEY, LineageId, MODEL, REGION, ROUTE, SetAmount};
 use crate::limits::AMOUNTS_MAX;
 use crate::plan::{Level, Limit, Override, Plan};
@@ -37,19 +38,42 @@ impl Book {
 
     /// Sets an amount that was checked. False: it is set already.
     pub(super) fn set_amount(&mut self, set: &SetAmount) -> bool {
-        let active_override = self.generations.amounts.versions.active_version(&set.subject);
-        if active_override.and_then(|version| version.amount) == set.amount {
+        if self.has_amount(set) {
             return false;
         }
-        let subject = Arc::clone(active_override.map_or(&set.subject, |version| &version.subject));
-        let generation = self.begin_next_generation();
-        let set_at_ms = self.header.clock_ms;
-        let version =
-            AmountVersion { subject, generation, amount: set.amount, set_at_ms, actor: set.actor.clone() };
-        self.small_sum = self.small_sum.wrapping_add(version.hash());
-        self.push_event(EventKind::AmountSet(Box::new(version.clone())));
-        self.generations.amounts.push(version);
+        self.begin_next_generation();
+        let version = self.push_amount(set);
+        self.push_event(EventKind::AmountSet(Box::new(version)));
         true
+    }
+
+    /// As [`Book::set_amount`], for a child key: in a quiet generation, and without an event.
+    pub(super) fn set_amount_quietly(&mut self, set: &SetAmount) {
+        if !self.has_amount(set) {
+            self.header.generation.increase(1);
+            self.header.quiet_generations.increase(1);
+            self.push_amount(set);
+        }
+    }
+
+    fn has_amount(&self, set: &SetAmount) -> bool {
+        self.generations.amounts.versions.active_version(&set.subject).and_then(|version| version.amount)
+            == set.amount
+    }
+
+    /// Stores an amount in the generation that has just begun.
+    fn push_amount(&mut self, set: &SetAmount) -> AmountVersion {
+        let active_override = self.generations.amounts.versions.active_version(&set.subject);
+        let version = AmountVersion {
+            subject: Arc::clone(active_override.map_or(&set.subject, |version| &version.subject)),
+            generation: self.header.generation,
+            amount: set.amount,
+            set_at_ms: self.header.clock_ms,
+            actor: set.actor.clone(),
+        };
+        self.small_sum = self.small_sum.wrapping_add(version.hash());
+        self.generations.amounts.push(version.clone());
+        version
     }
 }
 

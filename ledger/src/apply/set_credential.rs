@@ -9,7 +9,7 @@ use super::request_checks::no_plan_refusal;
 use crate::answer::{Answer, Refusal};
 use crate::book::Book;
 use crate::command::{RemoveCredential, SetCredential, SetKey};
-use crate::credential::{CredentialRow, Holder, KeyOptions, SetKeyExpiry};
+use crate::credential::{CredentialRow, Holder, KeyOptions, SecretHash, SetKeyExpiry};
 use crate::event::{CredentialChange, EventKind};
 use crate::ids::{ActorName, CredentialId, LimitId};
 use crate::labels::{LineageId, SetAmount};
@@ -29,6 +29,12 @@ impl Book {
         };
         if options.names_users && user.is_some() {
             return Err(invalid("names_users", "is not possible for a key that belongs to one user"));
+        }
+        if options.parent.is_some() {
+            return Err(invalid("parent", "cannot be set; only a parent key makes its children"));
+        }
+        if let Some(label) = &options.makes_keys {
+            self.check_parent(label, options)?;
         }
         if !options.labels.is_empty() {
             let plan = &self.plan().ok_or_else(no_plan_refusal)?.plan;
@@ -74,14 +80,12 @@ impl Book {
     fn set_credential(&mut self, set: &SetCredential, options: KeyOptions) -> Result<bool, Refusal> {
         let SetCredential { id, credential, actor } = set;
         let existing = self.credentials.get(id);
+        existing.map_or(Ok(()), refuse_child)?;
         if existing.is_some_and(|row| row.credential == *credential && row.options == options) {
             return Ok(false);
         }
 
-        // If two credentials had the same secret, nobody could tell which caller sent it.
-        if self.derived.secrets.get(&credential.secret_hash).is_some_and(|other| other != id) {
-            return Err(invalid("credential.secret_hash", "belongs to another credential already"));
-        }
+        self.check_secret("credential.secret_hash", id, &credential.secret_hash)?;
         if credential.expires_at_ms.is_some_and(|end_ms| end_ms <= self.header.clock_ms) {
             return Err(invalid("credential.expires_at_ms", "has passed"));
         }
@@ -103,14 +107,30 @@ impl Book {
             Some(old) if old.credential.secret_hash != credential.secret_hash => CredentialChange::Rotated,
             Some(_) => CredentialChange::Edited,
         };
+        // Whoever had the old secret may have made them.
+        self.remove_children(id, actor);
         self.change_credential(row, change, actor);
         Ok(true)
+    }
+
+    /// If two credentials had the same secret, nobody could tell which caller sent it.
+    pub(super) fn check_secret(
+        &self,
+        field: &'static str,
+        id: &CredentialId,
+        hash: &SecretHash,
+    ) -> Result<(), Refusal> {
+        if self.derived.secrets.get(hash).is_some_and(|other| other != id) {
+            return Err(invalid(field, "belongs to another credential already"));
+        }
+        Ok(())
     }
 
     pub(super) fn apply_set_key_expiry(&mut self, set: &SetKeyExpiry) -> Result<Answer, Refusal> {
         let SetKeyExpiry { id, expires_at_ms, actor } = set;
         let mut row =
             self.credentials.get(id).cloned().ok_or_else(|| invalid("id", "names no credential"))?;
+        refuse_child(&row)?;
         if row.credential.expires_at_ms == *expires_at_ms {
             return Ok(Answer::Credential { changed: false });
         }
@@ -125,6 +145,11 @@ impl Book {
     pub(super) fn apply_remove_credential(&mut self, remove: &RemoveCredential) -> Answer {
         let RemoveCredential { id, actor } = remove;
         let Some(row) = self.take_credential(id) else { return Answer::Credential { changed: false } };
+        self.remove_children(id, actor);
+        self.clear_child(&row, actor);
+        if row.options.parent.as_ref().is_some_and(|parent| parent.as_str() == actor.as_str()) {
+            return Answer::Credential { changed: true };
+        }
         let tenant = row.credential.holder.tenant();
         self.push_event(EventKind::CredentialSet {
             id: id.clone(),
@@ -137,7 +162,8 @@ impl Book {
         if let Some(tenant) = tenant
             && self.header.rules_version >= ENDING_KEY_FREEZES
         {
-            self.lift_key_freezes(tenant, id, actor);
+            let of_key = KeyOptions::default().labels_of(id);
+            self.lift_key_freezes(tenant, actor, |labels| *labels == of_key);
         }
         Answer::Credential { changed: true }
     }
@@ -158,21 +184,31 @@ impl Book {
     }
 
     /// Stores a credential. It replaces the one with the same id.
-    fn put_credential(&mut self, row: CredentialRow) {
+    pub(super) fn put_credential(&mut self, row: CredentialRow) {
         self.take_credential(&row.id);
         self.small_sum = self.small_sum.wrapping_add(row.hash());
-        self.derived.secrets.insert(row.credential.secret_hash, row.id.clone());
+        self.index_credential(&row);
         self.credentials.insert(row.id.clone(), row);
     }
 
-    fn take_credential(&mut self, id: &CredentialId) -> Option<CredentialRow> {
+    pub(super) fn take_credential(&mut self, id: &CredentialId) -> Option<CredentialRow> {
         if !self.credentials.contains_key(id) {
             // A snapshot may share the map: only a change copies it.
             return None;
         }
         let row = self.credentials.remove(id)?;
         self.small_sum = self.small_sum.wrapping_sub(row.hash());
-        self.derived.secrets.remove(&row.credential.secret_hash);
+        self.unindex_credential(&row);
         Some(row)
+    }
+}
+
+fn refuse_child(row: &CredentialRow) -> Result<(), Refusal> {
+    match &row.options.parent {
+        Some(parent) => Err(invalid(
+            "id",
+            format!("is a child of the key {parent}; only that key can change it, by creating it again"),
+        )),
+        None => Ok(()),
     }
 }

@@ -3,9 +3,8 @@
 use crate::answer::Answer;
 use crate::book::{Book, CountChange, RowKind, hash_freeze};
 use crate::command::Unfreeze;
-use crate::credential::KeyOptions;
 use crate::event::EventKind;
-use crate::ids::{ActorName, CredentialId, TenantId};
+use crate::ids::{ActorName, TenantId};
 use crate::labels::Labels;
 use crate::record::{Freeze, FreezeScope};
 
@@ -25,18 +24,20 @@ impl Book {
     }
 
     /// Lifts the freezes of a removed key, which would otherwise stop a new key with its name.
-    pub(super) fn lift_key_freezes(&mut self, tenant: &TenantId, id: &CredentialId, actor: &ActorName) {
-        let labels = KeyOptions::default().labels_of(id);
+    pub(super) fn lift_key_freezes(
+        &mut self,
+        tenant: &TenantId,
+        actor: &ActorName,
+        is_of_key: impl Fn(&Labels) -> bool,
+    ) {
         let of_tenant = self.freezes_from(tenant).take_while(|freeze| freeze.scope.tenant == *tenant);
-        let scopes: Vec<FreezeScope> =
-            of_tenant.filter(|freeze| freeze.labels == labels).map(|freeze| freeze.scope.clone()).collect();
-        for scope in scopes {
-            let unfreeze = Unfreeze {
-                scope,
-                actor: actor.clone(),
-                reason: "the key is removed".to_owned(),
-                labels: labels.clone(),
-            };
+        let lifts = of_tenant.filter(|freeze| is_of_key(&freeze.labels)).map(|freeze| Unfreeze {
+            scope: freeze.scope.clone(),
+            actor: actor.clone(),
+            reason: "the key is removed".to_owned(),
+            labels: freeze.labels.clone(),
+        });
+        for unfreeze in Vec::from_iter(lifts) {
             self.apply_unfreeze(&unfreeze);
         }
     }

@@ -25,11 +25,49 @@ impl Book {
     pub fn find_credential(&self, hash: &SecretHash, at_ms: u64) -> Option<&CredentialRow> {
         let row = self.credentials.get(self.derived.secrets.get(hash)?)?;
         let now_ms = at_ms.max(self.header.clock_ms);
-        row.credential.expires_at_ms.is_none_or(|end_ms| now_ms < end_ms).then_some(row)
+        self.find_credential_end_ms(row).is_none_or(|end_ms| now_ms < end_ms).then_some(row)
+    }
+
+    /// When a credential stops working, ms. A child works only while its parent does.
+    pub fn find_credential_end_ms(&self, row: &CredentialRow) -> Option<u64> {
+        let parent = row.options.parent.as_ref().and_then(|id| self.credentials.get(id));
+        [Some(row), parent].into_iter().filter_map(|row| row?.credential.expires_at_ms).min()
+    }
+
+    /// The children of a key, by id.
+    pub(crate) fn list_children<'a>(
+        &'a self,
+        parent: &'a CredentialId,
+    ) -> impl Iterator<Item = &'a CredentialRow> {
+        let prefix = format!("{parent}.");
+        let first = CredentialId::new(&prefix).ok();
+        let later = first.into_iter().flat_map(|first| self.credentials.iter_from(first)).map(|(_, row)| row);
+        later
+            .take_while(move |row| row.id.as_str().starts_with(&prefix))
+            .filter(move |row| row.options.parent.as_ref() == Some(parent))
+    }
+
+    /// Adds a credential to the indexes. False: another one has its secret.
+    pub(crate) fn index_credential(&mut self, row: &CredentialRow) -> bool {
+        self.derived.children_due.extend(row.find_removal());
+        self.derived.secrets.insert(row.credential.secret_hash, row.id.clone()).is_none()
+    }
+
+    pub(crate) fn unindex_credential(&mut self, row: &CredentialRow) {
+        if let Some(removal) = row.find_removal() {
+            self.derived.children_due.remove(&removal);
+        }
+        self.derived.secrets.remove(&row.credential.secret_hash);
     }
 }
 
 impl CredentialRow {
+    /// For a child key: when the book removes it, ms, and its id.
+    fn find_removal(&self) -> Option<(u64, CredentialId)> {
+        self.options.parent.as_ref()?;
+        Some((self.credential.expires_at_ms?, self.id.clone()))
+    }
+
     pub(crate) fn hash(&self) -> u128 {
         let CredentialRow { id, credential, options, created_at_ms, set_at_ms, actor } = self;
         let Credential { secret_hash, holder, label, expires_at_ms } = credential;
@@ -53,11 +91,15 @@ impl CredentialRow {
         out.put_u64(*created_at_ms);
         out.put_u64(*set_at_ms);
         out.put_text(actor.as_str());
-        let KeyOptions { forward_only, names_users, labels } = options;
+        let KeyOptions { forward_only, names_users, labels, makes_keys, parent } = options;
         // Nothing is written without options, as under earlier rules versions.
         if *options != KeyOptions::default() {
             out.put_raw(&[*forward_only, *names_users].map(u8::from));
             out.put_text(labels.as_text());
+        }
+        if makes_keys.is_some() || parent.is_some() {
+            out.put_optional_text(makes_keys.as_deref());
+            out.put_optional_text(parent.as_ref().map(CredentialId::as_str));
         }
         xxh3_128(out.as_slice())
     }

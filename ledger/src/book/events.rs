@@ -24,6 +24,15 @@ use crate::usage::Content;
 
 impl Book {
     pub(crate) fn push_event(&mut self, kind: EventKind) {
+        // Child keys are so many that the events of their balances would push all others out.
+        if let EventKind::Crossed { lineage, .. }
+        | EventKind::Indebted { lineage, .. }
+        | EventKind::Repaid { lineage }
+        | EventKind::Forgiven { lineage, .. } = &kind
+            && self.is_of_child(lineage)
+        {
+            return;
+        }
         self.header.event_sequence.increase(1);
         let event = Arc::new(Event {
             sequence: self.header.event_sequence,

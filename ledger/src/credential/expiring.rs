@@ -22,8 +22,11 @@ pub struct ExpiringKey {
 }
 
 impl ExpiringKey {
-    /// `None`: the key never expires.
+    /// `None`: the key never expires, or is a child, which is meant to.
     pub fn from_row(row: &CredentialRow) -> Option<ExpiringKey> {
+        if row.options.parent.is_some() {
+            return None;
+        }
         let holder = &row.credential.holder;
         Some(ExpiringKey {
             expires_at_ms: row.credential.expires_at_ms?,

@@ -8,8 +8,9 @@ use std::fmt;
 
 use sha2::{Digest, Sha256};
 
-use crate::ids::{ActorName, CredentialId, TenantId, UserId};
+use crate::ids::{ActorName, CredentialId, LimitId, TenantId, UserId};
 use crate::labels::{KEY, Labels};
+use crate::plan::Override;
 
 /// The SHA-256 of a secret.
 ///
@@ -84,13 +85,37 @@ pub struct KeyOptions {
     pub names_users: bool,
     /// The labels of every request that is made with it, besides [`KEY`].
     pub labels: Labels,
+    /// Set if the key may make child keys: the label that has the id of each child.
+    pub makes_keys: Option<String>,
+    /// The key that has made this one. Only [`SetChildKey`] sets it.
+    pub parent: Option<CredentialId>,
 }
 
 impl KeyOptions {
-    /// All labels of a key with these options and this name.
+    /// All labels of a key with these options and this name. A child's requests count as its parent's.
     pub fn labels_of(&self, id: &CredentialId) -> Labels {
-        self.labels.joined(&Labels::from_sorted([(KEY, id.as_str())]))
+        self.labels.joined(&Labels::from_sorted([(KEY, self.parent.as_ref().unwrap_or(id).as_str())]))
     }
+}
+
+/// See [`Command::SetChildKey`](crate::Command::SetChildKey).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetChildKey {
+    /// `PARENT.NAME`.
+    pub id: CredentialId,
+    /// Finds the parent. With its name, a command that is under way during a rotation could leave a child behind.
+    pub parent_secret_hash: SecretHash,
+    /// The hash of the child's own secret.
+    pub secret_hash: SecretHash,
+    /// Book time at which it expires, ms; `None`: after the usual time.
+    pub expires_at_ms: Option<u64>,
+    /// They replace the child's amounts.
+    pub amounts: Vec<(LimitId, Override)>,
+}
+
+/// Whether an id is `PARENT.NAME`, and NAME has no dot.
+pub fn is_child_id(id: &str, parent: &str) -> bool {
+    id.rsplit_once('.').is_some_and(|(front, name)| front == parent && !name.is_empty())
 }
 
 /// See [`Command::SetKeyExpiry`](crate::Command::SetKeyExpiry).
@@ -119,6 +144,14 @@ pub struct CredentialRow {
     pub set_at_ms: u64,
     /// Who made the last change.
     pub actor: ActorName,
+}
+
+impl CredentialRow {
+    /// For a child key: the label that has its id.
+    pub fn find_child_label(&self) -> Option<&str> {
+        self.options.parent.as_ref()?;
+        self.options.labels.iter().find(|(_, value)| *value == self.id.as_str()).map(|(name, _)| name)
+    }
 }
 
 #[cfg(test)]

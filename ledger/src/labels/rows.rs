@@ -71,4 +71,6 @@ pub struct LiveValue {
     pub lane: Lane,
     /// When a request with the value was last admitted or ended, or one of its accounts adjusted, ms. 0: a newer value has displaced it.
     pub used_ms: u64,
+    /// Whether it is the id of a child key.
+    pub is_of_child: bool,
 }

@@ -76,15 +76,22 @@ pub fn credential(set: SetCredential, words: &Words) -> Command {
         forward_only: words.option("forward_only").is_some(),
         names_users: words.option("names_users").is_some(),
         labels: Labels::new(pairs(words, "labels")).unwrap(),
+        makes_keys: words.option("makes_keys").map(str::to_owned),
+        parent: None,
     };
-    let amounts =
-        pairs(words, "amounts").map(|(limit, amount)| (limit.parse().unwrap(), read_amount(amount).unwrap()));
-    let key = SetKey { set, options, amounts: amounts.collect() };
+    let key = SetKey { set, options, amounts: key_amounts(words) };
     if key.options == KeyOptions::default() && key.amounts.is_empty() {
         Command::SetCredential(key.set)
     } else {
         Command::SetKey(Box::new(key))
     }
+}
+
+/// `amounts=LIMIT:50`
+pub fn key_amounts(words: &Words) -> Vec<(holdfast_ledger::ids::LimitId, Override)> {
+    pairs(words, "amounts")
+        .map(|(limit, amount)| (limit.parse().unwrap(), read_amount(amount).unwrap()))
+        .collect()
 }
 
 /// Labels after other words.

@@ -607,6 +607,13 @@ impl Run {
                 expires_at_ms: words.option("until").map(|until| time::parse(until, self.now_ms)),
                 actor: actor(),
             }),
+            "child" => Command::SetChildKey(Box::new(holdfast_ledger::credential::SetChildKey {
+                id: words.plain[0].parse().unwrap(),
+                parent_secret_hash: SecretHash::of(words.option("parent").unwrap()),
+                secret_hash: SecretHash::of(words.option("secret").unwrap()),
+                expires_at_ms: words.option("until").map(|until| time::parse(until, self.now_ms)),
+                amounts: labels::key_amounts(words),
+            })),
             "remove-credential" => Command::RemoveCredential(RemoveCredential {
                 id: words.plain[0].parse().unwrap(),
                 actor: actor(),

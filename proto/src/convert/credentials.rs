@@ -3,15 +3,21 @@
 //! A credential's *holder* is whom it identifies: a tenant (optionally with a user), an operator, or another role. A
 //! message must set exactly one of `tenant`, `operator` and `role`.
 
+use std::collections::BTreeMap;
+
+use holdfast_ledger::Unit;
 use holdfast_ledger::command::{RemoveCredential, SetCredential, SetKey};
-use holdfast_ledger::credential::{Credential, CredentialRow, Holder, KeyOptions, SecretHash, SetKeyExpiry};
+use holdfast_ledger::credential::{
+    Credential, CredentialRow, Holder, KeyOptions, SecretHash, SetChildKey, SetKeyExpiry,
+};
 use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::limits::CREDENTIAL_LABEL_BYTES_MAX;
-use holdfast_ledger::plan::Override;
+use holdfast_ledger::plan::{Override, Plan};
 
 use crate::convert::labels::{decode_labels, encode_labels};
 use crate::convert::tenants::{decode_overrides, encode_override};
-use crate::field::{FieldError, InField, decode_fixed_bytes, optional_name, required};
+use crate::field::{FieldError, InField, decode_fixed_bytes, name, optional_name, required};
+use crate::money::is_below_cent;
 use crate::table::{Decode, Encode, convert, field_types, nested};
 use crate::v1;
 
@@ -20,23 +26,35 @@ convert! {
     SetCredential <=> LogSetCredential { id, credential, actor }
     SetKey <=> SetKeyRequest { set, options by options_or_none, amounts by decode_key_amounts }
     SetKey <=> LogSetKey { set by decode_set_credential, options by options_or_none, amounts by decode_key_amounts }
-    KeyOptions <=> KeyOptions { forward_only, names_users, labels }
+    KeyOptions <=> KeyOptions { forward_only, names_users, labels, makes_keys; decode { parent: None } }
     RemoveCredential <=> RemoveCredentialRequest { id, actor }
     RemoveCredential <=> LogRemoveCredential { id, actor }
     SetKeyExpiry <=> SetKeyExpiryRequest { id, expires_at_ms, actor }
     SetKeyExpiry <=> LogSetKeyExpiry { id, expires_at_ms, actor }
+    SetChildKey <=> LogSetChildKey {
+        id, expires_at_ms, amounts by decode_key_amounts;
+        encode { parent_secret_hash: parent_secret_hash.0.to_vec().into(), secret_hash: secret_hash.0.to_vec().into() }
+        decode {
+            parent_secret_hash: SecretHash(decode_fixed_bytes("parent_secret_hash", parent_secret_hash)?),
+            secret_hash: SecretHash(decode_fixed_bytes("secret_hash", secret_hash)?),
+        }
+    }
     CredentialRow <=> StoredCredential {
         id, credential, created_at_ms, set_at_ms, actor;
         encode {
             forward_only: options.forward_only,
             names_users: options.names_users,
             labels: options.labels.to_wire(),
+            makes_keys: options.makes_keys.clone(),
+            parent: options.parent.to_wire(),
         }
         decode {
             options: KeyOptions {
                 forward_only: *forward_only,
                 names_users: *names_users,
                 labels: decode_labels("labels", labels)?,
+                makes_keys: makes_keys.clone(),
+                parent: optional_name("parent", parent.as_deref())?,
             },
         }
     }
@@ -169,6 +187,8 @@ impl TryFrom<&v1::CredentialEntry> for KeyOptions {
             forward_only: wire.forward_only,
             names_users: wire.names_users,
             labels: decode_labels("labels", &wire.labels)?,
+            makes_keys: wire.makes_keys.clone(),
+            parent: optional_name("parent", wire.parent.as_deref())?,
         })
     }
 }
@@ -197,6 +217,8 @@ impl From<&CredentialRow> for v1::CredentialEntry {
             stopped: String::new(),
             person_frozen: false,
             freeze: None,
+            makes_keys: options.makes_keys.clone(),
+            parent: options.parent.to_wire(),
         }
     }
 }
@@ -208,6 +230,46 @@ impl TryFrom<&v1::CredentialEntry> for Holder {
     fn try_from(wire: &v1::CredentialEntry) -> Result<Self, FieldError> {
         decode_holder(wire.tenant.as_deref(), wire.user.as_deref(), wire.operator, wire.role)
     }
+}
+
+/// The command for a parent's request. Its amounts are read in the units of this plan.
+pub fn decode_child_key(
+    wire: &v1::SetChildKeyRequest,
+    parent_secret_hash: SecretHash,
+    plan: &Plan,
+) -> Result<SetChildKey, FieldError> {
+    let mut amounts = BTreeMap::new();
+    for v1::WrittenAmount { limit, amount } in &wire.amounts {
+        let limit: LimitId = name("amounts", limit)?;
+        let field = format!("amounts.{limit}");
+        let unit = plan.limit(&limit).ok_or_else(|| FieldError::new(&field, plan.no_limit(&limit)))?.unit;
+        if unit == Unit::Micros && amount.parse().is_ok_and(is_below_cent) {
+            let currency = plan.currency.as_deref().unwrap_or("USD");
+            return Err(FieldError::new(
+                field,
+                format!("is in millionths without a currency; write \"{amount} {currency}\""),
+            ));
+        }
+        let amount = if amount == "unlimited" {
+            Override::Unlimited
+        } else {
+            let parsed = Plan::parse_amount(amount, unit, plan.currency.as_deref());
+            Override::Amount {
+                amount: parsed.map_err(|problem| FieldError::new(&field, problem))?,
+                burst: None,
+            }
+        };
+        if amounts.insert(limit, amount).is_some() {
+            return Err(FieldError::new(field, "is named twice"));
+        }
+    }
+    Ok(SetChildKey {
+        id: name("id", &wire.id)?,
+        parent_secret_hash,
+        secret_hash: SecretHash(decode_fixed_bytes("secret_hash", &wire.secret_hash)?),
+        expires_at_ms: wire.expires_at_ms,
+        amounts: amounts.into_iter().collect(),
+    })
 }
 
 /// The secret's hash in a gateway's request.

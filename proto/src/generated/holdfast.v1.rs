@@ -4494,6 +4494,9 @@ pub struct ListPlansResponse {
     pub generation: u64,
     #[prost(message, repeated, tag = "3")]
     pub plans: ::prost::alloc::vec::Vec<PlanHead>,
+    /// How many of the latest generations have no event, because they only change an amount of a child key.
+    #[prost(uint64, tag = "4")]
+    pub quiet_generations: u64,
 }
 /// One side of a comparison.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4886,6 +4889,29 @@ pub struct SetKeyExpiryRequest {
     #[prost(string, tag = "3")]
     pub actor: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetChildKeyRequest {
+    /// `PARENT.NAME`. NAME has no dot.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// SHA-256 of the child's secret.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub secret_hash: ::prost::bytes::Bytes,
+    /// Ledger time. Absent: in an hour.
+    #[prost(uint64, optional, tag = "3")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    #[prost(message, repeated, tag = "4")]
+    pub amounts: ::prost::alloc::vec::Vec<WrittenAmount>,
+}
+/// For a caller that cannot read the plan, and so does not know the limit's unit.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WrittenAmount {
+    #[prost(string, tag = "1")]
+    pub limit: ::prost::alloc::string::String,
+    /// As in a plan: `2 USD`, `50000` or `unlimited`.
+    #[prost(string, tag = "2")]
+    pub amount: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListCredentialsRequest {
     #[prost(bool, tag = "1")]
@@ -4962,6 +4988,12 @@ pub struct CredentialEntry {
     /// A freeze that stops the key on at least one route. FindCredential leaves it out.
     #[prost(message, optional, tag = "16")]
     pub freeze: ::core::option::Option<FreezeScope>,
+    /// As in `KeyOptions`.
+    #[prost(string, optional, tag = "17")]
+    pub makes_keys: ::core::option::Option<::prost::alloc::string::String>,
+    /// The key that has made this one. The requests of a child have its parent's name in the label `key`.
+    #[prost(string, optional, tag = "18")]
+    pub parent: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// What only a tenant's key can have.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4975,6 +5007,9 @@ pub struct KeyOptions {
     /// The labels of every request that is made with it. The plan must declare each with `from: credential`.
     #[prost(message, repeated, tag = "3")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// The key may make child keys, and this label has the id of each. Needs rules version 17.
+    #[prost(string, optional, tag = "4")]
+    pub makes_keys: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// All of it is set, or nothing.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5623,6 +5658,31 @@ pub mod plans_client {
                 .insert(GrpcMethod::new("holdfast.v1.Plans", "SetKeyExpiry"));
             self.inner.unary(req, path, codec).await
         }
+        /// Makes a child of the caller's key, or replaces the child's secret, expiry and amounts. Needs rules version 17.
+        pub async fn set_child_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetChildKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindCredentialResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/SetChildKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "SetChildKey"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The credential with a name, also if it has expired.
         pub async fn get_credential(
             &mut self,
@@ -5868,6 +5928,16 @@ pub mod plans_server {
             request: tonic::Request<super::SetKeyExpiryRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SetCredentialResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Makes a child of the caller's key, or replaces the child's secret, expiry and amounts. Needs rules version 17.
+        async fn set_child_key(
+            &self,
+            request: tonic::Request<super::SetChildKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindCredentialResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -6660,6 +6730,49 @@ pub mod plans_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetKeyExpirySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Plans/SetChildKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetChildKeySvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::SetChildKeyRequest>
+                    for SetChildKeySvc<T> {
+                        type Response = super::FindCredentialResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetChildKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::set_child_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetChildKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -18842,7 +18955,7 @@ pub struct LogCommand {
     pub options: ::core::option::Option<ReserveOptions>,
     #[prost(
         oneof = "log_command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80, 90, 91, 92, 93, 94"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80, 90, 91, 92, 93, 94, 95"
     )]
     pub command: ::core::option::Option<log_command::Command>,
 }
@@ -18932,6 +19045,9 @@ pub mod log_command {
         /// Since rules version 16.
         #[prost(message, tag = "94")]
         SetKeyExpiry(super::LogSetKeyExpiry),
+        /// Since rules version 17.
+        #[prost(message, tag = "95")]
+        SetChildKey(super::LogSetChildKey),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -19177,6 +19293,19 @@ pub struct LogSetKeyExpiry {
     pub expires_at_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "3")]
     pub actor: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogSetChildKey {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub parent_secret_hash: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub secret_hash: ::prost::bytes::Bytes,
+    #[prost(uint64, optional, tag = "4")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    #[prost(message, repeated, tag = "5")]
+    pub amounts: ::prost::alloc::vec::Vec<LimitOverride>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogRegisterGateway {
@@ -19499,6 +19628,9 @@ pub struct StoredHeader {
     /// The same for rules version 16.
     #[prost(uint64, tag = "24")]
     pub refilling_generations: u64,
+    /// Since rules version 17: how many of the latest generations only change an amount of a child key.
+    #[prost(uint64, tag = "25")]
+    pub quiet_generations: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredPlan {
@@ -20005,6 +20137,11 @@ pub struct StoredCredential {
     pub names_users: bool,
     #[prost(message, repeated, tag = "8")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// Since rules version 17.
+    #[prost(string, optional, tag = "9")]
+    pub makes_keys: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "10")]
+    pub parent: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredGateway {
@@ -20613,6 +20750,9 @@ pub struct StoredValue {
     pub shadow: bool,
     #[prost(uint64, tag = "5")]
     pub used_ms: u64,
+    /// Since rules version 17: the value is the id of a child key.
+    #[prost(bool, tag = "6")]
+    pub is_of_child: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventTenantLabelsSet {
@@ -20775,6 +20915,8 @@ pub mod methods {
         Method::new("/holdfast.v1.Plans/RemoveCredential");
     pub const PLANS_SET_KEY_EXPIRY: Method<super::SetKeyExpiryRequest, super::SetCredentialResponse> =
         Method::new("/holdfast.v1.Plans/SetKeyExpiry");
+    pub const PLANS_SET_CHILD_KEY: Method<super::SetChildKeyRequest, super::FindCredentialResponse> =
+        Method::new("/holdfast.v1.Plans/SetChildKey");
     pub const PLANS_GET_CREDENTIAL: Method<super::GetCredentialRequest, super::FindCredentialResponse> =
         Method::new("/holdfast.v1.Plans/GetCredential");
     pub const PLANS_LIST_CREDENTIALS: Method<super::ListCredentialsRequest, super::ListCredentialsResponse> =
@@ -21046,6 +21188,7 @@ crate::unary::messages! {
     SearchTwinsRequest
     SearchTwinsResponse
     SetAmountRequest
+    SetChildKeyRequest
     SetCredentialRequest
     SetCredentialResponse
     SetKeyExpiryRequest

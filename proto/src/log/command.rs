@@ -32,7 +32,7 @@ variants! {
         Reserve, Start, Settle, Correct, Release, Renew, ReportUnknown, ResolveUnknown, Report,
         LowerHold, ResolveDispute,
         RollBack, SetTenant, SetTenantLabels, SetAmount, Freeze, Unfreeze, Adjust, Reverse,
-        SetWebhook, AdvanceWebhook, SetCredential, SetKey, RemoveCredential, SetKeyExpiry,
+        SetWebhook, AdvanceWebhook, SetCredential, SetKey, RemoveCredential, SetKeyExpiry, SetChildKey,
         RegisterGateway, IssueShard, CloseShard, SetShardKey, ReportTraffic, AddRuns, RetireMember, RecordAct,
         WriteEntry,
     }

@@ -100,7 +100,7 @@ convert! {
     Header <=> StoredHeader {
         index, term, revision, clock_ms, id_floor_ms, generation, rules_version, event_sequence,
         statements_from_ms, last_row, record_began_ms, earlier_generations, unarming_generations,
-        refilling_generations, digest, records,
+        refilling_generations, quiet_generations, digest, records,
     }
     // Only the document is stored. The plan is parsed from it again.
     PublishedPlan <=> StoredPlan {
@@ -119,7 +119,7 @@ convert! {
     CalendarRow <=> EpochBounds { calendar, bounds_ms }
     Tombstone <=> StoredTombstone { tenant, id, at_ms, forget_at_ms; encode { slot: 0 } }
     LiveValue <=> StoredValue {
-        tenant, lane as shadow, used_ms;
+        tenant, lane as shadow, used_ms, is_of_child;
         encode { slot: 0, label: encode_labels(label).pop() }
         decode { label: decode_labels("label", &[required("label", label.clone())?])? }
     }

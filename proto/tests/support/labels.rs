@@ -40,7 +40,13 @@ impl Random {
     }
 
     pub fn key_options(&mut self) -> KeyOptions {
-        KeyOptions { forward_only: self.flip(), names_users: self.flip(), labels: self.labels() }
+        KeyOptions {
+            forward_only: self.flip(),
+            names_users: self.flip(),
+            labels: self.labels(),
+            makes_keys: self.flip().then(|| "task".to_owned()),
+            parent: None,
+        }
     }
 
     fn own_amount(&mut self) -> Override {
@@ -117,7 +123,13 @@ impl Random {
                 let lane = self.one_of(&[Lane::Enforced, Lane::Shadow]);
                 Record::Value(
                     self.0.random(),
-                    LiveValue { tenant, label: self.label("run"), lane, used_ms: at_ms },
+                    LiveValue {
+                        tenant,
+                        label: self.label("run"),
+                        lane,
+                        used_ms: at_ms,
+                        is_of_child: self.flip(),
+                    },
                 )
             }
         }

@@ -918,6 +918,7 @@ impl Random {
                 earlier_generations: 0,
                 unarming_generations: self.0.random(),
                 refilling_generations: self.0.random(),
+                quiet_generations: self.number(),
             }),
             1 => Record::Plan(PublishedPlan {
                 generation: self.number(),

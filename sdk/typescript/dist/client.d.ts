@@ -1,4 +1,5 @@
 import { type StatedAmounts } from "./amounts.js";
+import { type ChildKey, type ChildKeyOptions } from "./keys.js";
 import { type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation } from "./reservation.js";
@@ -97,6 +98,12 @@ export declare class Client {
     setLimit(tenant: Name, limit: string, amount: number | string | null, options?: {
         user?: Name;
     }): Promise<TierChange>;
+    /** Makes a child of this client's key. The same name again gets a new secret, and keeps its usage. */
+    createKey(name: Name, options?: ChildKeyOptions): Promise<ChildKey>;
+    /** Removes a child of this client's key. If it is gone already, `changed` is false. */
+    removeKey(id: string): Promise<{
+        changed: boolean;
+    }>;
     /**
      * Adds credits that never expire, if the limit accepts them. Otherwise, or with `lasting: false`, they end with the period.
      * Money is text, such as `"5 USD"`. It needs an operator's key.

@@ -8,6 +8,7 @@ import { HoldfastError, Invalid, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { attempt } from "./http.js";
 import { sendAlone, sendJoined } from "./joining.js";
+import { createChild, removeChild } from "./keys.js";
 import { labelsDocument } from "./labels.js";
 import { Reservation, startOf } from "./reservation.js";
 import { decodeBalance, encodeName, encodeTenant } from "./tenants.js";
@@ -129,6 +130,14 @@ export class Client {
         if (amount === null)
             return this.#submit({ ...change, method: "DELETE", path: `${path}?${new URLSearchParams(subject)}` });
         return this.#submit({ ...change, method: "PUT", path, body: JSON.stringify({ subject, amount }) });
+    }
+    /** Makes a child of this client's key. The same name again gets a new secret, and keeps its usage. */
+    async createKey(name, options = {}) {
+        return this.#submit(createChild(this.clock, name, options));
+    }
+    /** Removes a child of this client's key. If it is gone already, `changed` is false. */
+    async removeKey(id) {
+        return this.#submit(removeChild(id));
     }
     /**
      * Adds credits that never expire, if the limit accepts them. Otherwise, or with `lasting: false`, they end with the period.

@@ -3,6 +3,7 @@ export { Client } from "./client.js";
 export type { ClientOptions, ReserveOptions, StartOptions, Subject } from "./client.js";
 export { HoldfastError, Invalid, Rejected, Unavailable, Unknown } from "./errors.js";
 export type { Labels } from "./labels.js";
+export type { ChildKey, ChildKeyOptions } from "./keys.js";
 export type { Leg, QuotaLine, Receipt, State, Tier } from "./receipt.js";
 export type { Reservation } from "./reservation.js";
 export type { Balance, Grant, GrantOptions, LimitBalance, Name, TierChange } from "./tenants.js";

@@ -8,6 +8,7 @@ import { HoldfastError, Invalid, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { attempt, type Http, type Request } from "./http.js";
 import { sendAlone, sendJoined } from "./joining.js";
+import { createChild, removeChild, type ChildKey, type ChildKeyOptions } from "./keys.js";
 import { labelsDocument, type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation, startOf } from "./reservation.js";
@@ -217,6 +218,16 @@ export class Client {
     const [path, change] = ["/api/admin/amounts", { kind: "change", id: "", answerHas: "changed" } as const];
     if (amount === null) return this.#submit<TierChange>({ ...change, method: "DELETE", path: `${path}?${new URLSearchParams(subject)}` });
     return this.#submit<TierChange>({ ...change, method: "PUT", path, body: JSON.stringify({ subject, amount }) });
+  }
+
+  /** Makes a child of this client's key. The same name again gets a new secret, and keeps its usage. */
+  async createKey(name: Name, options: ChildKeyOptions = {}): Promise<ChildKey> {
+    return this.#submit<ChildKey>(createChild(this.clock, name, options));
+  }
+
+  /** Removes a child of this client's key. If it is gone already, `changed` is false. */
+  async removeKey(id: string): Promise<{ changed: boolean }> {
+    return this.#submit<{ changed: boolean }>(removeChild(id));
   }
 
   /**

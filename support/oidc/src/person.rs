@@ -71,7 +71,12 @@ impl Person {
 
     /// What the table of access asks for.
     pub fn rights(&self) -> Rights {
-        Rights { role: self.role, is_member: self.tenant.is_some(), is_lead: !self.leads.is_empty() }
+        Rights {
+            role: self.role,
+            is_member: self.tenant.is_some(),
+            is_lead: !self.leads.is_empty(),
+            is_parent: false,
+        }
     }
 
     /// The labels of requests that are made with the token itself. It counts as a key with the person's name, so that limits for

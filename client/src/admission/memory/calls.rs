@@ -60,7 +60,12 @@ impl ClockedBook {
             Ok(v1::UpgradeStatusResponse { rules_version: self.book.rules_version(), ..Default::default() })
         });
         call.handle_method(methods::PLANS_LIST, |_| {
-            Ok(v1::ListPlansResponse { revision, generation, plans: vec![head.clone()] })
+            Ok(v1::ListPlansResponse {
+                revision,
+                generation,
+                plans: vec![head.clone()],
+                quiet_generations: 0,
+            })
         });
         call.handle_method(methods::PLANS_GET, |_| {
             let document = self.book.plan().map(|plan| plan.document.to_string()).unwrap_or_default();

@@ -17,7 +17,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::call::{Call, page};
-use super::fields::{self, LabelValues, Name, Quantities, RoleName, instant_ms, name, optional_name};
+use super::fields::{
+    self, LabelValues, Name, Quantities, Quantity, RoleName, instant_ms, name, optional_name,
+};
 use super::problem::{Answer, Problem};
 use super::reply::CreatedReply;
 use crate::api::quota::outcome_unknown;
@@ -69,6 +71,10 @@ documents! {
         labels: json::Labels = json::Labels::of(&entry.labels),
         forward_only: bool = entry.forward_only,
         names_users: bool = entry.names_users,
+        /// The key makes child keys, and this label has the id of each
+        makes_keys?: Option<String> = entry.makes_keys.clone(),
+        /// The key that has made this one
+        parent?: Option<String> = entry.parent.clone(),
         created_at: Instant = Instant(entry.created_at_ms),
         set_at: Instant = Instant(entry.set_at_ms),
         actor: String = entry.actor.clone(),
@@ -105,6 +111,8 @@ pub(super) struct NewKey {
     labels: LabelValues,
     forward_only: Option<bool>,
     names_users: Option<bool>,
+    /// The key makes child keys, and this label has the id of each
+    makes_keys: Option<String>,
     amounts: Option<Quantities>,
 }
 
@@ -147,6 +155,9 @@ fn own_labels(call: &Call, holder: &Holder) -> Option<Labels> {
 }
 
 pub(super) async fn create(call: &Call, body: NewKey) -> Answer<CreatedReply<StoredKey>> {
+    if call.visitor.rights().is_parent {
+        return create_child(call, body).await;
+    }
     let holder = body.holder(call)?;
     let mut key = Key::new(body.id(&holder)?, holder);
     // A key that is created by `name` is personal. By default it is only for forwarded requests, and expires after the
@@ -159,6 +170,8 @@ pub(super) async fn create(call: &Call, body: NewKey) -> Answer<CreatedReply<Sto
             Some(_) => fields::labels(&body.labels)?,
             None => own_labels(call, &key.holder).unwrap_or_default(),
         },
+        makes_keys: body.makes_keys,
+        parent: None,
     };
     if let Some(Quantities(values)) = &body.amounts {
         let plan = call.require_plan().await?;
@@ -185,6 +198,54 @@ pub(super) async fn create(call: &Call, body: NewKey) -> Answer<CreatedReply<Sto
     Ok(CreatedReply(StoredKey { warning, ..issued }))
 }
 
+async fn create_child(call: &Call, body: NewKey) -> Answer<CreatedReply<StoredKey>> {
+    let NewKey {
+        name: Some(end),
+        expires_at,
+        amounts,
+        id: None,
+        role: None,
+        tenant: None,
+        user: None,
+        description: None,
+        labels: None,
+        forward_only: None,
+        names_users: None,
+        makes_keys: None,
+    } = body
+    else {
+        return Err(
+            "a key that makes keys sends `name`, and at most `amounts` and `expires_at` besides".into()
+        );
+    };
+    name::<CredentialId>("name", &end)?;
+    if end.contains('.') {
+        return Err("name must have no dot; the id gets the parent's name in front by itself".into());
+    }
+    let id = name("the id", &format!("{}.{}", call.visitor.name(), &*end))?;
+    let write = |(limit, Quantity(value)): (String, Quantity)| v1::WrittenAmount {
+        limit,
+        amount: value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+    };
+    let amounts = amounts.into_iter().flat_map(|Quantities(values)| values).map(write).collect();
+    let expires_at_ms = instant_ms("expires_at", expires_at.as_deref())?;
+    let issued =
+        call.client.issue_child_key(&id, expires_at_ms, amounts).await.map_err(|error| match error {
+            KeyError::Exists => Problem::new(
+                StatusCode::CONFLICT,
+                "exists",
+                format!("another key has the id {id}; use another name"),
+            ),
+            KeyError::Call(CallError::Unknown(_)) => {
+                outcome_unknown(format!("key {id} may be set, and its secret is lost; create it again"))
+                    .into()
+            }
+            KeyError::Call(error) => error.into(),
+            error => error.to_string().into(),
+        })?;
+    Ok(CreatedReply(StoredKey::of(call, &issued.entry, Some(issued.secret))))
+}
+
 /// The key that the path names. If the caller has none with this id, the problem names another spelling of the id.
 async fn read_key_to_change(call: &Call) -> Answer<Key> {
     let id: CredentialId = call.parse_path_name("id")?;
@@ -208,6 +269,8 @@ pub(super) struct Rotation {
     labels: LabelValues,
     forward_only: Option<bool>,
     names_users: Option<bool>,
+    /// The key makes child keys, and this label has the id of each. Empty: it makes none
+    makes_keys: Option<String>,
 }
 
 pub(super) async fn rotate(call: &Call, body: Rotation) -> Answer<StoredKey> {
@@ -223,6 +286,8 @@ pub(super) async fn rotate(call: &Call, body: Rotation) -> Answer<StoredKey> {
             }
             None => key.options.labels,
         },
+        makes_keys: body.makes_keys.or(key.options.makes_keys).filter(|label| !label.is_empty()),
+        parent: key.options.parent,
     };
     key.expires_at_ms = instant_ms("expires_at", body.expires_at.as_deref())?.or(key.expires_at_ms);
     let issued = issue(call, &key).await?;
@@ -269,8 +334,14 @@ async fn issue(call: &Call, key: &Key) -> Answer<StoredKey> {
 }
 
 pub(super) async fn remove(call: &Call) -> Answer<Changed> {
+    // The ledger removes a child's amounts. A child that has expired is gone, and its removal is no error.
+    if call.visitor.rights().is_parent {
+        let remove = RemoveCredential { id: call.parse_path_name("id")?, actor: call.actor()? };
+        let answer = call.client.remove_credential(&remove).await?;
+        return Ok(Changed::of(answer.changed, answer.revision));
+    }
     let key = read_key_to_change(call).await?;
-    let plan = call.plan().await?;
+    let plan = call.plan().await?.filter(|_| key.options.parent.is_none());
     let remove = RemoveCredential { id: key.id, actor: call.actor()? };
     let answer = call.client.remove_credential(&remove).await?;
     if let Some((tenant, (_, plan))) = key.holder.tenant().zip(plan) {

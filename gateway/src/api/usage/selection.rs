@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use super::convert_read_error;
 use crate::answer::{ErrorAnswer, format_for_message};
-use crate::identity::Caller;
+use crate::identity::{Caller, Kinship};
 
 /// The parameters of the time range.
 const RANGE: [&str; 4] = ["from", "until", "month", "zone"];
@@ -63,7 +63,12 @@ impl Parameters {
             }
             Caller::Operator(_) | Caller::Gateway(_) | Caller::Observer(_) => (None, None),
         };
-        Ok(v1::UsageSelection { as_tenant, as_user, ..self.to_unrestricted_selection()? })
+        let mut selection = self.to_unrestricted_selection()?;
+        if let Caller::Tenant { kinship: Kinship::Child(id), labels, .. } = caller {
+            let own = labels.iter().filter(|(_, value)| *value == id.as_str());
+            selection.filters.extend(own.map(|(label, value)| is(&format!("label:{label}"), [value])));
+        }
+        Ok(v1::UsageSelection { as_tenant, as_user, ..selection })
     }
 
     /// The rows that the parameters choose.

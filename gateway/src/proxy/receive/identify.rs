@@ -16,7 +16,7 @@ use super::labels::{self, only_value};
 use super::parse::{IncomingRequest, Sender};
 use crate::answer::{ErrorAnswer, RequestNotes};
 use crate::config::PathRule;
-use crate::identity::{Caller, assign_seat};
+use crate::identity::{Caller, Kinship, assign_seat};
 use crate::proxy::request::owner::Owner;
 use crate::proxy::services::Services;
 
@@ -103,7 +103,9 @@ fn frozen_error() -> ErrorAnswer {
 /// Whether `requests.front_keys` has the caller's key.
 fn is_front(services: &Services, caller: &Caller) -> bool {
     let Caller::Tenant { labels, .. } = caller else { return false };
-    services.config.requests.front_keys.iter().any(|name| labels.get(KEY) == Some(name))
+    // A child has the label of its parent, but must not choose who pays.
+    caller.parent().is_none()
+        && services.config.requests.front_keys.iter().any(|name| labels.get(KEY) == Some(name))
 }
 
 /// The caller whom a front proxy names. It has the labels of the proxy's key.
@@ -130,6 +132,7 @@ async fn named_caller(
         user,
         forward_only: true,
         names_users: false,
+        kinship: Kinship::None,
         labels: labels.clone(),
         is_frozen,
     }))

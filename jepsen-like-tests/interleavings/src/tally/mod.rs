@@ -360,6 +360,7 @@ impl Tally {
             | Command::SetCredential(_)
             | Command::RemoveCredential(_)
             | Command::SetKeyExpiry(_)
+            | Command::SetChildKey(_)
             | Command::ReportTraffic(_)
             | Command::AddRuns(_)
             | Command::WriteEntry(_)

@@ -210,7 +210,10 @@ impl Book {
         self.write_final_statement(row_index);
         self.unindex_lineage(row_index);
         self.count_account(row_index, CountChange::Removed);
-        self.lineages.remove(row_index);
+        // The lineage of a child key ends also with debt.
+        if self.lineages.remove(row_index).may_wake() {
+            self.schedule_wake(row_index);
+        }
     }
 
     /// Writes the statement of the current account of a lineage that is about to be dropped. The

@@ -46,6 +46,7 @@ impl Book {
         self.forget_statements(now_ms);
         self.forget_traffic(now_ms);
         self.forget_entries(now_ms);
+        self.remove_expired_children(now_ms);
         self.forget_generations();
         let EntryWork { drops, generations, .. } = self.timer_work_limits();
         self.entry.work.checked = self.drop_due_lineages(now_ms, drops, generations);
@@ -309,6 +310,7 @@ impl Book {
             derived.tombstone_timers.next_ms(),
             derived.lineage_timers.next_ms(),
             derived.adjustments_due.first().map(|(due_ms, _)| *due_ms),
+            derived.children_due.first().map(|(due_ms, _)| *due_ms),
             derived.registry.next_ms(),
             derived.wakes.next_ms(),
             derived.shards.next_ms(),

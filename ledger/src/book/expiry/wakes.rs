@@ -27,6 +27,7 @@ pub(crate) struct Wakes {
     /// (time of the wake in ms, row index of the lineage).
     by_time: BTreeSet<(u64, u32)>,
     times: BTreeMap<u32, Wake>,
+    /// The latest announced one. Quiet generations are too frequent to wake all lineages for each.
     generation: u64,
     /// How many of `times` belong to an earlier generation. None of them is below the row index `outdated_from`.
     outdated: usize,
@@ -46,11 +47,11 @@ impl Wakes {
         }
         if let Some(before) = before {
             self.by_time.remove(&(before.at_ms, row_index));
-            self.outdated.decrease(usize::from(before.generation != self.generation));
+            self.outdated.decrease(usize::from(before.generation < self.generation));
         }
         if let Some(after) = after {
             self.by_time.insert((after.at_ms, row_index));
-            if after.generation != self.generation {
+            if after.generation < self.generation {
                 self.outdated.increase(1);
                 self.outdated_from = self.outdated_from.min(row_index);
             }
@@ -75,7 +76,7 @@ impl Wakes {
     /// Up to `most` lineages that are due: first those of earlier generations by row index, then the others by time.
     fn list_due(&mut self, now_ms: u64, most: usize) -> Vec<u32> {
         let generation = self.generation;
-        let is_outdated = |wake: &Wake| wake.generation != generation;
+        let is_outdated = |wake: &Wake| wake.generation < generation;
         let mut due = Vec::new();
         if self.outdated > 0 {
             let outdated = self.times.range(self.outdated_from..).filter(|(_, wake)| is_outdated(wake));
@@ -101,7 +102,7 @@ impl Lineage {
         if !self.may_wake() {
             return None;
         }
-        if self.seen_generation != generation {
+        if self.seen_generation < generation {
             // The rule may have changed: touch it now.
             return Some(0);
         }
@@ -121,14 +122,14 @@ impl Book {
     /// Updates the time of a lineage's next wake, and the sums of its debt.
     pub(crate) fn schedule_wake(&mut self, row_index: u32) {
         let row = self.lineages.find(row_index);
-        let at_ms = row.and_then(|row| row.wake_ms(self.header.generation));
+        let at_ms = row.and_then(|row| row.wake_ms(self.announced_generation()));
         self.derived.wakes.set(row_index, at_ms, row.map_or(0, |row| row.seen_generation));
         self.derived.debts.set(row_index, self.lineages.tag(row_index), row);
     }
 
     /// Finds all wakes of a restored book.
     pub(crate) fn find_wakes(&mut self) {
-        self.derived.wakes.begin_generation(self.header.generation);
+        self.derived.wakes.begin_generation(self.announced_generation());
         let row_indexes =
             self.lineages.iter().filter(|(_, row)| row.may_wake()).map(|(row_index, _)| row_index);
         let row_indexes: Vec<u32> = row_indexes.collect();

@@ -7,6 +7,8 @@
 //!
 //! A caller who chooses a value can begin a new one at any time. So if such a label has `idle`, its `values_max` refuses nobody.
 //! Instead a new value *displaces* the one that has been idle longest, which then ends as soon as it can.
+//!
+//! The same holds for the ids of child keys, since a parent chooses them. They also end with debt, which nobody would repay.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +22,7 @@ use crate::book::store::index_hash::hash_names;
 use crate::book::store::table::Row;
 use crate::book::{Book, CountChange};
 use crate::exact::Exact;
-use crate::ids::TenantId;
+use crate::ids::{CredentialId, TenantId};
 use crate::labels::{KEY, Labels, LineageId, LiveValue};
 use crate::limits::{IDLE_MS_UNDECLARED, VALUE_LINEAGES_PER_STEP_MAX};
 use crate::plan::{Label, LabelSource};
@@ -40,6 +42,9 @@ impl Row for LiveValue {
         out.put_text(self.tenant.as_str());
         out.put_text(self.label.as_text());
         out.put_u8(u8::from(self.lane == Lane::Shadow));
+        if self.is_of_child {
+            out.put_u8(1);
+        }
     }
 
     fn write(&self, out: &mut RowBytes) {
@@ -167,6 +172,7 @@ impl Book {
                     label,
                     lane: key.lane,
                     used_ms: self.header.clock_ms,
+                    is_of_child: self.is_child(names),
                 });
                 self.derived.values.count(self.values.get(row_index), row_index, CountChange::Added);
                 self.displace_values(names, row_index);
@@ -220,6 +226,21 @@ impl Book {
         self.plan()?.plan.labels.get(names.label.0)
     }
 
+    /// Whether a lineage is keyed by the id of a child key, which may be gone.
+    pub(crate) fn is_of_child(&self, key: &LineageId) -> bool {
+        let mut values = ValueNames::list_for_lineage(key).filter_map(|names| self.find_value(names));
+        values.any(|row_index| self.values.get(row_index).is_of_child)
+    }
+
+    /// Whether a value is the id of a child key.
+    fn is_child(&self, names: ValueNames<'_>) -> bool {
+        let (label, value) = names.label;
+        let row = CredentialId::new(value).ok().and_then(|id| self.credentials.get(&id));
+        row.is_some_and(|row| {
+            row.find_child_label() == Some(label) && row.credential.holder.tenant() == Some(names.tenant)
+        })
+    }
+
     fn displaces_values(&self, label: &Label) -> bool {
         self.header.rules_version >= DISPLACED_VALUES
             && label.source == LabelSource::Caller
@@ -228,11 +249,16 @@ impl Book {
 
     /// Makes room for a new value, if its label allows that.
     fn displace_values(&mut self, names: ValueNames<'_>, new_index: u32) {
-        let Some(label) = self.find_label(names).filter(|label| self.displaces_values(label)) else { return };
+        let is_of_child = self.values.get(new_index).is_of_child;
+        let Some(label) = self.find_label(names).filter(|label| is_of_child || self.displaces_values(label))
+        else {
+            return;
+        };
         let Some(counter) = self.derived.values.counters.get(&names.counter_key()) else { return };
         let excess = counter.by_use.len().saturating_sub(label.values_max).min(DISPLACED_PER_NEW_VALUE_MAX);
-        let others =
-            counter.by_use.iter().map(|(_, row_index)| *row_index).filter(|other| *other != new_index);
+        let is_other =
+            |other: &u32| *other != new_index && self.values.get(*other).is_of_child == is_of_child;
+        let others = counter.by_use.iter().map(|(_, row_index)| *row_index).filter(is_other);
         let displaced: SmallVec<u32, DISPLACED_PER_NEW_VALUE_MAX> = others.take(excess).collect();
         for value in displaced {
             self.set_used_ms(value, DISPLACED_MS);
@@ -250,7 +276,7 @@ impl Book {
                 continue;
             };
             let counter = self.derived.values.counters.get(&names.counter_key());
-            if counter.is_some_and(|counter| counter.count >= label.values_max) {
+            if counter.is_some_and(|counter| counter.count >= label.values_max) && !self.is_child(names) {
                 return Err(Refusal::TooManyValues {
                     label: names.label.0.to_owned(),
                     most: label.values_max,
@@ -297,15 +323,16 @@ impl Book {
             let others = self.derived.values.lineage_indexes(value).filter(|other| *other != lineage);
             let all: Vec<u32> =
                 [lineage].into_iter().chain(others).take(VALUE_LINEAGES_PER_STEP_MAX).collect();
-            all.iter().all(|row_index| self.can_end(*row_index)).then_some(all)
+            let is_of_child = self.values.get(value).is_of_child;
+            all.iter().all(|row_index| self.can_end(*row_index, is_of_child)).then_some(all)
         })
     }
 
-    /// Whether a lineage has no legs, no debt and no boost.
-    fn can_end(&mut self, row_index: u32) -> bool {
+    /// Whether a lineage has no legs. Unless it is of a child key, it must have no debt and no boost either.
+    fn can_end(&mut self, row_index: u32, is_of_child: bool) -> bool {
         self.lineages.get(row_index).legs == 0
             && self.touch(row_index).is_ok()
-            && !self.lineages.get(row_index).keeps_its_values()
+            && (is_of_child || !self.lineages.get(row_index).keeps_its_values())
     }
 
     /// Compares the index with the values and the lineages.

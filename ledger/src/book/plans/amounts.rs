@@ -104,6 +104,36 @@ impl AmountOverrides {
         dropped
     }
 
+    /// The subjects of a tenant that have an amount, and this value of a label.
+    pub(crate) fn list_with_label(&self, tenant: &TenantId, label: &str, value: &str) -> Vec<Arc<LineageId>> {
+        let mut subjects = Vec::new();
+        for (limit, shapes) in &self.shapes {
+            let with_label = shapes.keys().filter(|(_, _, names)| names.iter().any(|name| name == label));
+            let Some(is_finer) = with_label.map(|(_, has_user, names)| *has_user || names.len() > 1).max()
+            else {
+                continue;
+            };
+            let of_tenant = |dimensions| LineageId {
+                limit: limit.clone(),
+                tenant: Some(tenant.clone()),
+                user: None,
+                dimensions,
+                lane: Lane::Enforced,
+            };
+            if !is_finer {
+                subjects.push(Arc::new(of_tenant(Labels::from_sorted([(label, value)]))));
+                continue;
+            }
+            let later =
+                self.versions.rows.iter_from(Arc::new(of_tenant(Labels::NONE))).map(|(subject, _)| subject);
+            let own = later
+                .take_while(|subject| subject.limit == *limit && subject.tenant.as_ref() == Some(tenant));
+            subjects.extend(own.filter(|subject| subject.dimensions.get(label) == Some(value)).cloned());
+        }
+        subjects.retain(|subject| self.versions.active_version(subject).is_some());
+        subjects
+    }
+
     /// The overrides that apply to a lineage: each value in their subject is also a value of the lineage.
     pub(crate) fn find_for_lineage(&self, key: &LineageId) -> LineageOverrides<'_> {
         let Some(shapes) = self.shapes.get(&key.limit) else { return LineageOverrides::default() };

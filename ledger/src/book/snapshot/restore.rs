@@ -322,9 +322,8 @@ impl BookRestorer {
         self.add_to_digest(row.hash());
         let id = row.id.clone();
         let what = format!("credential {}", row.id);
-        let same_secret = self.book.derived.secrets.insert(row.credential.secret_hash, id.clone());
-        match (same_secret, self.book.credentials.insert(id, row)) {
-            (None, None) => Ok(()),
+        match (self.book.index_credential(&row), self.book.credentials.insert(id, row)) {
+            (true, None) => Ok(()),
             _ => Err(RestoreError::Duplicate(what)),
         }
     }

@@ -102,6 +102,8 @@ pub(crate) struct DerivedState {
     pub(crate) seen: Timers<u32>,
     /// Ids of credentials by the hash of their secret.
     pub(crate) secrets: BTreeMap<SecretHash, CredentialId>,
+    /// (when it expires, id) of child keys.
+    pub(crate) children_due: BTreeSet<(u64, CredentialId)>,
     /// How many remembered adjustments have an idempotency key.
     pub(crate) adjustment_key_count: usize,
     /// (when it may be forgotten, id) of remembered adjustments.

@@ -154,5 +154,9 @@ pub(crate) fn hash_header(header: &Header) -> u128 {
         out.put_u8(16);
         out.put_u64(header.refilling_generations);
     }
+    if header.quiet_generations > 0 {
+        out.put_u8(17);
+        out.put_u64(header.quiet_generations);
+    }
     xxh3_128(out.as_slice())
 }

@@ -144,7 +144,7 @@ pub(crate) fn release(id: ReservationId) -> Command {
     Command::Release(Release::new(id))
 }
 
-fn publish(document: &str) -> Command {
+pub(crate) fn publish(document: &str) -> Command {
     Command::PublishPlan(PublishPlan {
         expected_generation: None,
         force: false,

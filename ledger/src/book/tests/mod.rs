@@ -2,5 +2,6 @@
 
 mod amounts;
 mod bounded;
+mod children;
 mod corruption;
 pub(super) mod crowd;

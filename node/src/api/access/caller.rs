@@ -25,6 +25,10 @@ pub(in crate::api) struct Caller {
     pub(super) scope: Scope,
     /// Whether its key is for forwarded requests only.
     pub(super) forward_only: bool,
+    /// Whether its key makes child keys.
+    pub(super) is_parent: bool,
+    /// For a child key: the label that has its name.
+    pub(super) child_label: Option<String>,
     /// Whether the key belongs to a frozen person. Such a caller can end its reservations, but cannot begin new work.
     pub(super) is_frozen: bool,
     /// The secret that proved the role. `None`: a certificate or a token did.
@@ -64,6 +68,8 @@ impl Caller {
             name: ActorName::new(row.id.as_str()).ok()?,
             scope,
             forward_only: row.options.forward_only,
+            is_parent: row.options.makes_keys.is_some(),
+            child_label: row.find_child_label().map(str::to_owned),
             is_frozen: false,
             secret: Some(row.credential.secret_hash),
             person: None,
@@ -107,6 +113,8 @@ impl Caller {
             name,
             scope,
             forward_only: false,
+            is_parent: false,
+            child_label: None,
             is_frozen: false,
             secret: None,
             person: None,
@@ -139,6 +147,8 @@ impl Caller {
             name: person.name.clone(),
             scope,
             forward_only: false,
+            is_parent: false,
+            child_label: None,
             is_frozen: false,
             secret: None,
             person: Some(person),
@@ -154,7 +164,9 @@ impl Caller {
 
     /// The rights that are compared with the access rule of a call.
     pub(super) fn rights(&self) -> Rights {
-        self.person.as_deref().map_or(self.role.into(), Person::rights)
+        self.person
+            .as_deref()
+            .map_or(Rights { is_parent: self.is_parent, ..self.role.into() }, Person::rights)
     }
 
     /// The tenant whose shares the caller uses. `None` for the platform's own callers.
@@ -173,10 +185,12 @@ impl Caller {
         } else {
             None
         };
-        let labels = |id| {
-            book.credential(&id)
-                .map_or(Labels::NONE, |row| labels_of_key(book, row, self.spelling))
-                .joined(&KeyOptions::default().labels_of(&id))
+        let labels = |id| match book.credential(&id) {
+            Some(row) => {
+                KeyOptions { labels: labels_of_key(book, row, self.spelling), ..row.options.clone() }
+                    .labels_of(&id)
+            }
+            None => KeyOptions::default().labels_of(&id),
         };
         id.map_or(Labels::NONE, labels)
     }
@@ -233,6 +247,8 @@ mod tests {
             name,
             scope,
             forward_only: false,
+            is_parent: false,
+            child_label: None,
             is_frozen: false,
             secret: None,
             person: None,

@@ -52,6 +52,13 @@ impl Caller {
 
     /// Refuses a command that the role, the kind of key or a freeze of the caller forbids.
     fn check_rights(&self, command: &Command, cx: &Context) -> Result<(), Failure> {
+        match command {
+            Command::SetChildKey(_) if self.is_parent => return Ok(()),
+            Command::RemoveCredential(remove) if self.is_parent => {
+                return cx.replica().read(|book| self.check_child_removal(book, remove));
+            }
+            _ => {}
+        }
         if let (Scope::Person(person, _), Some(tokens)) = (&self.scope, &cx.access.tokens) {
             let settings = tokens.settings();
             let now_ms = cx.now_ms();
@@ -85,7 +92,9 @@ impl Caller {
             && !is_report(actor)
         {
             let claimed_actor = std::mem::replace(actor, self.name.clone());
-            tracing::info!(who = %self.name, said = %claimed_actor, "an operator's command");
+            if !self.is_parent {
+                tracing::info!(who = %self.name, said = %claimed_actor, "an operator's command");
+            }
         }
     }
 

@@ -30,8 +30,9 @@ impl Expiries {
             let mut ends_ms = BTreeMap::new();
             let mut kept_until = Instant::now();
             for row in book.credentials() {
-                ends_ms
-                    .extend(row.credential.expires_at_ms.map(|end_ms| (row.credential.secret_hash, end_ms)));
+                ends_ms.extend(
+                    book.find_credential_end_ms(row).map(|end_ms| (row.credential.secret_hash, end_ms)),
+                );
                 kept_until += EXPIRIES_PAUSE_PER_CREDENTIAL;
             }
             ExpiryList { ends_ms, revision: book.revision(), kept_until }

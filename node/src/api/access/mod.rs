@@ -14,6 +14,7 @@
 
 mod attempts;
 mod caller;
+mod children;
 mod commands;
 mod expired;
 mod lasting;
@@ -328,6 +329,8 @@ impl Context {
                 name: name.clone(),
                 scope: Scope::All,
                 forward_only: false,
+                is_parent: false,
+                child_label: None,
                 is_frozen: false,
                 secret: Some(secret),
                 person: None,
@@ -460,7 +463,7 @@ impl Context {
     fn time_until_recheck(&self, caller: &Caller) -> Duration {
         let now_ms = self.now_ms();
         let end_ms = caller.secret.and_then(|secret| {
-            self.replica().read(|book| book.find_credential(&secret, now_ms)?.credential.expires_at_ms)
+            self.replica().read(|book| book.find_credential_end_ms(book.find_credential(&secret, now_ms)?))
         });
         end_ms.map_or(CREDENTIAL_CHECK, |end_ms| Duration::from_millis(end_ms - now_ms).min(CREDENTIAL_CHECK))
     }
@@ -503,6 +506,11 @@ impl CurrentCall {
 /// The caller of the call that this task serves. `None`: access is open, or the task serves none.
 pub(super) fn caller() -> Option<Arc<Caller>> {
     SERVED.try_with(|served| served.caller.clone()).ok().flatten()
+}
+
+/// Whether the caller of this task is a key that makes child keys.
+pub(super) fn is_parent() -> bool {
+    caller().is_some_and(|caller| caller.is_parent)
 }
 
 /// The tenant whose shares the caller of this task uses. `None`: the caller is not limited to any.

@@ -61,6 +61,9 @@ impl PersonCheck<'_> {
                 "members and leads can only make keys for forwarded requests (--forward-only)",
             ));
         };
+        if options.makes_keys.is_some() {
+            return Err(denied_failure("only an operator can set a key that makes keys"));
+        }
         // Setting a key makes its secret count as new, so the old secret may only come again with a repeated call.
         let has_old_secret = |row: &&CredentialRow| row.credential.secret_hash == set.credential.secret_hash;
         if existing
@@ -161,7 +164,10 @@ impl PersonCheck<'_> {
         let first = CredentialId::new(prefix).ok();
         let later =
             self.book.credentials_after(first.as_ref()).take_while(|row| row.id.as_str().starts_with(prefix));
-        later.chain(first.as_ref().and_then(|id| self.book.credential(id))).collect()
+        later
+            .filter(|row| row.options.parent.is_none())
+            .chain(first.as_ref().and_then(|id| self.book.credential(id)))
+            .collect()
     }
 
     /// People may also remove a key that an operator has made for them: whoever has lost a key must be able to revoke

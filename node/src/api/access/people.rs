@@ -92,6 +92,17 @@ impl Context {
         let Some(caller) = super::caller().filter(|caller| matches!(caller.scope, Scope::Person(..))) else {
             return Ok(None);
         };
+        let turn = self.count_change(&caller.name, at).await?;
+        self.wait_for_read_point(false, at).await?;
+        Ok(Some(turn))
+    }
+
+    /// Takes the lock, and counts one change of a person or a parent key.
+    pub(super) async fn count_change(
+        &self,
+        name: &ActorName,
+        at: tokio::time::Instant,
+    ) -> Result<ChangeTurn<'_>, Failure> {
         let mut turn = self.next_turn(at).await?;
         // Changes have a rate limit, because each takes room in tables that all tenants share: events, adjustments and
         // old amounts.
@@ -99,7 +110,7 @@ impl Context {
         // Each change moves the person's time one pause further into the future. If it is too far ahead, the change is
         // refused.
         turn.retain(|_, counts_until| *counts_until > now);
-        let counts_until = turn.entry(caller.name.clone()).or_insert(now);
+        let counts_until = turn.entry(name.clone()).or_insert(now);
         if *counts_until - now >= PERSON_CHANGE_PAUSE * PERSON_CHANGES_AT_ONCE {
             let message =
                 format!("you have made {PERSON_CHANGES_AT_ONCE} changes in a short time; go on more slowly");
@@ -108,8 +119,7 @@ impl Context {
             return Err(failure);
         }
         *counts_until += PERSON_CHANGE_PAUSE;
-        self.wait_for_read_point(false, at).await?;
-        Ok(Some(turn))
+        Ok(turn)
     }
 
     async fn next_turn(&self, at: tokio::time::Instant) -> Result<ChangeTurn<'_>, Failure> {

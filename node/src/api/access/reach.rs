@@ -36,11 +36,14 @@ pub(in crate::api) struct Permissions<'a> {
     scope: &'a Scope,
     book: &'a Book,
     spelling: Spelling,
+    /// The name of the caller's key, if that makes child keys.
+    parent: Option<&'a str>,
 }
 
 impl Caller {
     pub(in crate::api) fn permissions<'a>(&'a self, book: &'a Book) -> Permissions<'a> {
-        Permissions { scope: &self.scope, book, spelling: self.spelling }
+        let parent = self.is_parent.then_some(self.name.as_str());
+        Permissions { scope: &self.scope, book, spelling: self.spelling, parent }
     }
 }
 
@@ -62,7 +65,8 @@ impl Context {
     ) -> Result<Labels, Failure> {
         let Some(caller) = super::caller() else { return Ok(requested.clone()) };
         self.replica().read(|book| {
-            caller.permissions(book).labels_to_read(subject, requested, &caller.own_labels(book))
+            let own = caller.own_labels(book).joined(&caller.select_child_label(book, requested));
+            caller.permissions(book).labels_to_read(subject, requested, &own)
         })
     }
 }
@@ -74,9 +78,10 @@ pub(super) fn denied_failure(message: impl Into<String>) -> Failure {
 impl<'a> Permissions<'a> {
     /// `None`: access is open.
     pub(in crate::api) fn new(caller: Option<&'a Caller>, book: &'a Book) -> Permissions<'a> {
-        caller.map_or(Permissions { scope: &Scope::All, book, spelling: Spelling::AsGiven }, |caller| {
-            caller.permissions(book)
-        })
+        caller.map_or(
+            Permissions { scope: &Scope::All, book, spelling: Spelling::AsGiven, parent: None },
+            |caller| caller.permissions(book),
+        )
     }
 
     /// Whether the caller sees all tenants, and what they share.
@@ -125,8 +130,12 @@ impl<'a> Permissions<'a> {
         }) || self.leads(tenant)
     }
 
-    /// Whether the caller sees a credential. People also see their keys in teams that they have left.
+    /// Whether the caller sees a credential. People also see their keys in teams that they have left. A parent key
+    /// sees only its children.
     pub(in crate::api) fn sees_key(self, row: &CredentialRow) -> bool {
+        if let Some(name) = self.parent {
+            return row.options.parent.as_ref().is_some_and(|parent| parent.as_str() == name);
+        }
         let is_own = |user: Option<&UserId>| {
             self.person().is_some_and(|person| self.spelling.is_same(Some(&person.user), user))
         };

@@ -56,7 +56,8 @@ pub(in crate::api) fn labels_of_key(book: &Book, row: &CredentialRow, spelling: 
 impl Context {
     /// Encodes a key for the API. If the key does not work, the field `stopped` has the reason.
     pub(in crate::api) fn encode_key_entry(&self, book: &Book, row: &CredentialRow) -> v1::CredentialEntry {
-        let Holder::Tenant { tenant, user: Some(user) } = &row.credential.holder else { return row.into() };
+        let entry = v1::CredentialEntry { expires_at_ms: book.find_credential_end_ms(row), ..row.into() };
+        let Holder::Tenant { tenant, user: Some(user) } = &row.credential.holder else { return entry };
         let (record, _) = read_person_record(book, &self.access.spelling.user(user.clone()));
         let inactive_reason =
             find_key_owner(row).and_then(|(tenant, _)| self.explain_inactive_keys(&record, tenant));
@@ -65,7 +66,7 @@ impl Context {
         let person_frozen = inactive_reason.is_none() && record.frozen.is_some();
         let stopped = inactive_reason
             .unwrap_or_else(|| if person_frozen { PERSON_FROZEN.to_owned() } else { String::new() });
-        v1::CredentialEntry { stopped, person_frozen, ..row.into() }
+        v1::CredentialEntry { stopped, person_frozen, ..entry }
     }
 
     /// As [`Context::encode_key_entry`], with the key's freeze.

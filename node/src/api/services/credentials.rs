@@ -1,11 +1,11 @@
 //! The part of the `Plans` service for credentials.
 
 use holdfast_ledger::Command;
-
+use holdfast_ledger::credential::is_child_id;
 use holdfast_ledger::ids::CredentialId;
-use holdfast_ledger::rules::{ACCESS_ROLES, KEY_OPTIONS, REGISTRY};
+use holdfast_ledger::rules::{ACCESS_ROLES, CHILD_KEYS, KEY_OPTIONS, REGISTRY};
 use holdfast_proto::convert::answers::encode_credential_set;
-use holdfast_proto::convert::credentials::decode_secret_hash;
+use holdfast_proto::convert::credentials::{decode_child_key, decode_secret_hash};
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::upgrades::RULES_METADATA;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
@@ -26,13 +26,44 @@ impl PlansService {
     ) -> Result<v1::SetCredentialResponse, Failure> {
         let at = deadline::for_call(metadata, self.cx.bounds.deadline)?;
         let command = command?;
-        self.cx.refuse_twins_in(&command, at).await?;
+        // A parent often removes a child that is gone, and each search for a misspelling would read all keys.
+        if !access::is_parent() {
+            self.cx.refuse_twins_in(&command, at).await?;
+        }
         let (answer, revision) = if only_new {
             self.cx.propose_new_key(command, at).await?
         } else {
             self.cx.propose_one(command, at).await?
         };
         encode_credential_set(&answer, revision)
+    }
+
+    pub(super) async fn propose_child_key(
+        &self,
+        request: Request<v1::SetChildKeyRequest>,
+    ) -> Result<v1::FindCredentialResponse, Failure> {
+        let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
+        let parent_secret_hash = self.cx.admit_parent(at).await?;
+        let set = self.cx.replica().read(|book| {
+            let published = book.plan().ok_or_else(|| failures::not_found("plan"))?;
+            let set = decode_child_key(request.get_ref(), parent_secret_hash, &published.plan)?;
+            let parent = book.find_credential(&parent_secret_hash, 0).map(|row| &row.id);
+            let is_own_name = parent.is_some_and(|parent| is_child_id(set.id.as_str(), parent.as_str()));
+            if is_own_name && book.credential(&set.id).is_some_and(|row| row.options.parent.is_none()) {
+                return Err(Failure::new(ErrorReason::Conflict, format!("key {} exists already", set.id)));
+            }
+            Ok(set)
+        })?;
+        let id = set.id.clone();
+        let (answer, revision) = self.cx.propose_one(Command::SetChildKey(Box::new(set)), at).await?;
+        encode_credential_set(&answer, revision)?;
+        let credential = self
+            .cx
+            .replica()
+            .read(|book| book.credential(&id).map(|row| self.cx.encode_listed_key(book, row)));
+        let credential = credential
+            .ok_or_else(|| failures::not_found(format!("child {id} any more")).at_revision(revision))?;
+        Ok(v1::FindCredentialResponse { revision, credential: Some(credential) })
     }
 
     pub(super) async fn read_named_credential(
@@ -137,6 +168,8 @@ impl PlansService {
             let has_options = entry.forward_only || entry.names_users || !entry.labels.is_empty();
             !has_options || supports(KEY_OPTIONS)
         });
+        // It would also count a child's requests apart from its parent's.
+        let entry = entry.filter(|entry| entry.parent.is_none() || supports(CHILD_KEYS));
         let credential = entry.ok_or_else(|| match self.cx.expired_at_ms(&hash) {
             // The reason must be `NotFound`, because older gateways refuse their caller for no other reason.
             Some(end_ms) => {

@@ -137,6 +137,13 @@ impl v1::plans_server::Plans for PlansService {
         self.cx.answer(self.propose_credential(request.metadata(), command, false).await)
     }
 
+    async fn set_child_key(
+        &self,
+        request: Request<v1::SetChildKeyRequest>,
+    ) -> Result<Response<v1::FindCredentialResponse>, Status> {
+        self.cx.answer(self.propose_child_key(request).await)
+    }
+
     async fn list_credentials(
         &self,
         request: Request<v1::ListCredentialsRequest>,
@@ -272,7 +279,9 @@ impl PlansService {
         Ok(self.cx.replica().read(|book| {
             let mut plans: Vec<_> = book.plans().map(encode_head).collect();
             plans.reverse();
-            v1::ListPlansResponse { revision: book.revision(), generation: book.generation(), plans }
+            let generation = book.generation();
+            let quiet_generations = generation - book.announced_generation();
+            v1::ListPlansResponse { revision: book.revision(), generation, plans, quiet_generations }
         }))
     }
 

@@ -83,6 +83,12 @@ impl Context {
         self.read_with_permissions(|permissions, book| {
             let row = book.credential(&id).filter(|row| permissions.sees_key(row))?;
             let Holder::Tenant { tenant, .. } = &row.credential.holder else { return None };
+            if let Some(label) = row.find_child_label() {
+                let message = format!(
+                    "the requests of the child {id} have its parent's key, so this would not affect it; use the label {label}={id}"
+                );
+                return Some(Failure::new(ErrorReason::Invalid, message));
+            }
             let own = quote_visibly(tenant.as_str());
             let message = format!(
                 "the key {id} belongs to the tenant {own}, so this would not affect it; name that tenant"

@@ -155,6 +155,30 @@ test("the overview has a team without a department, a model without a price, and
   for (const person of [olga, ada, lena]) await person.leaves();
 });
 
+test("a child key stands under its parent, leads to its own requests, and can only be removed", async (context) => {
+  const own = await startClosedCluster();
+  context.after(own.stop);
+  const file = join(process.env.WORK, "children.yaml");
+  writeFileSync(file, readFileSync(process.env.PLAN, "utf8").replace("\nlabels:\n", "\nlabels:\n  task: { from: credential, idle: 1d }\n"));
+  await own.holdfast("plan", "apply", file);
+  const { secret } = await own.holdfast("key", "create", "boss", "--tenant", "web", "--makes-keys", "task");
+  const headers = { Authorization: `Bearer ${secret}`, "Content-Type": "application/json" };
+  assert.equal((await fetch(`${own.gateway}/api/admin/keys`, { method: "POST", headers, body: '{"name": "t7"}' })).status, 201);
+  const olga = await Person.at(browser, own.gateway);
+  await olga.knocks("keys");
+  await olga.signsInAs("olga");
+  await olga.arrives("Keys");
+  await olga.sees("child of boss");
+  await olga.inspects("a parent and its child");
+  assert.match(await olga.find("link", "boss.t7").getAttribute("href"), /task/);
+  assert.equal(await olga.find("button", /^Rotate.*boss\.t7/).count(), 0);
+  await olga.press(/^Remove key boss$/);
+  await olga.sees("The keys that it has made are removed.");
+  await olga.press("Remove key", olga.page.getByRole("dialog"));
+  await olga.find("link", "boss.t7").waitFor({ state: "detached" });
+  await olga.leaves();
+});
+
 test("a request that falls back is listed once, with both models and its attempts", async (context) => {
   const model = "<b>large</b>";
   const own = await startClosedCluster({ failingModel: model, settings: `fallbacks = { "${model}" = ["small"] }` });

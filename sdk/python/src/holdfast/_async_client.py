@@ -17,6 +17,7 @@ from ._clock import Clock
 from ._errors import HoldfastError, Unknown
 from ._gateways import Gateways, parse_urls
 from ._held import Held, insist, is_undecided, log
+from ._keys import create_child, remove_child
 from ._reports import Reporting
 from ._requests import Details, Labels, Name, Reserving, checked, encode_subject, read_report, read_rows
 from ._senders.joining import JoiningSender
@@ -229,6 +230,19 @@ class AsyncClient:
     ) -> Mapping[str, Any]:
         """Sets the amount of a limit for the tenant or one of its users. None removes that amount. Otherwise as `set_tier`."""
         return await self._submit(change_limit(tenant, limit, amount, user))
+
+    async def create_key(
+        self, name: Name, *, amounts: Mapping[str, int | str] | None = None, expires_in: float | None = None
+    ) -> Mapping[str, Any]:
+        """Makes a child of this client's key, and returns its `id` and `secret`. It lives for `expires_in` seconds, or an hour.
+
+        `amounts` has the child's own amount for some limits. The same name again gets a new secret, and keeps its usage.
+        """
+        return await self._submit(create_child(self._clock, name, amounts, expires_in))
+
+    async def remove_key(self, id: str) -> Mapping[str, Any]:
+        """Removes a child of this client's key. If it is gone already, `changed` is false."""
+        return await self._submit(remove_child(id))
 
     async def grant(
         self,

@@ -17,6 +17,7 @@ from ._clock import Clock
 from ._errors import HoldfastError, Unknown
 from ._gateways import Gateways, parse_urls
 from ._held import Held, insist, is_undecided, log
+from ._keys import create_child, remove_child
 from ._reports import Reporting
 from ._requests import Details, Labels, Name, Reserving, checked, encode_subject, read_report, read_rows
 from ._senders.settings import DEADLINE_S, LINE_CONNECTIONS_MAX, NO_CONNECTION, File, Settings, make_settings
@@ -230,6 +231,19 @@ class Client:
     ) -> Mapping[str, Any]:
         """Sets the amount of a limit for the tenant or one of its users. None removes that amount. Otherwise as `set_tier`."""
         return self._submit(change_limit(tenant, limit, amount, user))
+
+    def create_key(
+        self, name: Name, *, amounts: Mapping[str, int | str] | None = None, expires_in: float | None = None
+    ) -> Mapping[str, Any]:
+        """Makes a child of this client's key, and returns its `id` and `secret`. It lives for `expires_in` seconds, or an hour.
+
+        `amounts` has the child's own amount for some limits. The same name again gets a new secret, and keeps its usage.
+        """
+        return self._submit(create_child(self._clock, name, amounts, expires_in))
+
+    def remove_key(self, id: str) -> Mapping[str, Any]:
+        """Removes a child of this client's key. If it is gone already, `changed` is false."""
+        return self._submit(remove_child(id))
 
     def grant(
         self,

@@ -52,9 +52,11 @@ fn row(client: &Client, entry: &v1::CredentialEntry, last_use: &LastUse) -> [Str
         (!entry.stopped.is_empty(), if entry.person_frozen { "person frozen" } else { "stopped" }),
         (entry.forward_only, "forward only"),
         (entry.names_users, "names users"),
+        (entry.makes_keys.is_some(), "makes keys"),
     ];
     [
-        entry.id.clone(),
+        // The order of ids puts children under their parent.
+        if entry.parent.is_some() { format!("  {}", entry.id) } else { entry.id.clone() },
         tenant,
         name(entry.user.as_deref().unwrap_or_default()),
         labels_text(&entry.labels),
@@ -63,6 +65,7 @@ fn row(client: &Client, entry: &v1::CredentialEntry, last_use: &LastUse) -> [Str
         entry.actor.clone(),
         entry.expires_at_ms.map(instant).unwrap_or_default(),
         match last_use {
+            _ if entry.parent.is_some() => String::new(),
             LastUse::Day(day) => day.clone(),
             LastUse::Never => "never".to_owned(),
             LastUse::Unknown => "unknown".to_owned(),
@@ -100,6 +103,8 @@ fn document(entry: &v1::CredentialEntry, last_use: &LastUse) -> Map<String, Valu
         stopped?: Some(&entry.stopped).filter(|why| !why.is_empty()),
         forward_only?: entry.forward_only,
         names_users?: entry.names_users,
+        makes_keys?: entry.makes_keys.as_ref(),
+        parent?: entry.parent.as_ref(),
         labels?: json::Labels::of(&entry.labels),
     }
 }

@@ -5,6 +5,7 @@
 //! This command makes the secret and prints it once. The cluster receives only the secret's hash.
 
 mod budget;
+mod child;
 mod import;
 mod list;
 
@@ -43,6 +44,10 @@ const ROLES: [&str; 4] = ["operator", "gateway", "observer", "admin"];
 pub enum Command {
     /// Create a key and print its secret, which is shown only once
     Create(Create),
+    /// Create a short-lived key under the key in HOLDFAST_TOKEN, and print its secret
+    ///
+    /// The child's requests count as its parent's. If the child exists, it gets a new secret, expiry and amounts, and keeps its usage.
+    CreateChild(child::Args),
     /// Create keys for many people from a CSV file, and print their secrets as CSV
     ///
     /// Nothing is created unless every row is valid. The keys are only for requests that a gateway forwards.
@@ -52,11 +57,11 @@ pub enum Command {
     /// Replace a key's secret and print the new one, which is shown only once; the old secret stops working
     ///
     /// The key keeps its name, its labels, its options, its amounts and its balances. Its labels and options can change only here,
-    /// together with the secret. `holdfast limit set` changes its amounts at any time.
+    /// together with the secret. `holdfast limit set` changes its amounts at any time. Its children are removed.
     Rotate(Rotate),
     /// Change when a key expires; its secret stays
     Expiry(Expiry),
-    /// Remove a key and its own amounts; its secret stops working
+    /// Remove a key with its own amounts and its children; its secret stops working
     Remove {
         /// The key's id
         id: CredentialId,
@@ -83,6 +88,9 @@ pub struct Create {
     /// The key is for a front end that serves many people: it may name the user of each request that a gateway forwards
     #[arg(long, requires = "tenant", conflicts_with = "user", conflicts_with_all = ROLES)]
     names_users: bool,
+    /// The key may make child keys, and this label has the id of each. The plan declares it with `from: credential` and `idle`
+    #[arg(long, value_name = "LABEL", value_parser = parse::label_name, requires = "tenant", conflicts_with = "names_users", conflicts_with_all = ROLES)]
+    makes_keys: Option<String>,
     /// A label of every request with this key, which the plan declares with `from: credential`; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse::label, requires = "tenant", conflicts_with_all = ROLES)]
     with: Vec<(String, String)>,
@@ -130,6 +138,12 @@ pub struct Rotate {
     /// Whether the key is only for requests that a gateway forwards [default: as before]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     forward_only: Option<bool>,
+    /// The key may make child keys, and this label has the id of each [default: as before]
+    #[arg(long, value_name = "LABEL", value_parser = parse::label_name)]
+    makes_keys: Option<String>,
+    /// The key may no longer make child keys
+    #[arg(long, conflicts_with = "makes_keys")]
+    makes_no_keys: bool,
 }
 
 /// Options of `key expiry`.
@@ -151,6 +165,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let client = calls::client(settings)?;
     match command {
         Command::Create(create) => self::create(settings, &client, create).await,
+        Command::CreateChild(args) => child::create(settings, &client, args).await,
         Command::Import(import) => import::run(settings, &client, import).await,
         Command::List => list::run(settings, &client).await,
         Command::Rotate(rotate) => self::rotate(settings, &client, rotate).await,
@@ -161,7 +176,13 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 
 async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome {
     let Create { id, tenant, user, forward_only, names_users, gateway, observer, admin, label, .. } = create;
-    let options = KeyOptions { forward_only, names_users, labels: from_pairs(&create.with)? };
+    let options = KeyOptions {
+        forward_only,
+        names_users,
+        labels: from_pairs(&create.with)?,
+        makes_keys: create.makes_keys,
+        parent: None,
+    };
     let plan = match (create.budget.is_empty(), &tenant) {
         (false, _) => Some(read_active_plan(client).await?),
         // The plan is optional: only warnings need it, and a key can be made before the first plan.
@@ -209,7 +230,8 @@ fn warn_of_mistaken_label(plan: &Plan, description: &str, options: &KeyOptions) 
 }
 
 async fn rotate(settings: &Settings, client: &Client, rotate: Rotate) -> Outcome {
-    let Rotate { id, expires_in, with, without, names_users, forward_only } = rotate;
+    let Rotate { id, expires_in, with, without, names_users, forward_only, makes_keys, makes_no_keys } =
+        rotate;
     let with = from_pairs(&with)?;
     let mut key = read(client, &id).await?;
     if expires_in.is_none() && client.has_expired(key.expires_at_ms) {
@@ -228,6 +250,8 @@ async fn rotate(settings: &Settings, client: &Client, rotate: Rotate) -> Outcome
             .labels
             .filter(|label| !without.iter().any(|removed| removed == label))
             .joined(&with),
+        makes_keys: if makes_no_keys { None } else { makes_keys.or(old_options.makes_keys) },
+        parent: old_options.parent,
     };
     key.expires_at_ms = calls::ledger_time_after(client, expires_in).await.or(key.expires_at_ms);
     issue(settings, client, &key, &Money::new(read_active_plan(client).await.ok()), &[]).await
@@ -292,7 +316,15 @@ async fn issue(
 }
 
 async fn remove(settings: &Settings, client: &Client, id: CredentialId) -> Outcome {
-    let tenant = find(client, &id).await?.and_then(|key| key.holder.tenant().cloned());
+    let key = match client.key(&id).await {
+        // A parent gets DENIED for a child that is gone.
+        Err(error) if matches!(error.reason(), Some(ErrorReason::NotFound | ErrorReason::Denied)) => None,
+        found => Some(found.map_err(|error| failure(&id, error.into()))?),
+    };
+    let is_parent = key.as_ref().is_some_and(|key| key.options.makes_keys.is_some());
+    let children = if is_parent { " with its children" } else { "" };
+    // The ledger removes a child's amounts.
+    let tenant = key.filter(|key| key.options.parent.is_none()).and_then(|key| key.holder.tenant().cloned());
     let remove = RemoveCredential { id, actor: named_actor()? };
     let id = &remove.id;
     let answer = client.remove_credential(&remove).await;
@@ -312,7 +344,7 @@ async fn remove(settings: &Settings, client: &Client, id: CredentialId) -> Outco
         let amounts =
             amounts.iter().map(|subject| format!("its amount of {} is removed\n", limit_text(subject)));
         if answer.changed {
-            format!("key {id} removed; its secret no longer works\n{}", amounts.collect::<String>())
+            format!("key {id} removed{children}; its secret no longer works\n{}", amounts.collect::<String>())
         } else {
             format!("nothing changed: there is no key {id}\n")
         }

@@ -98,6 +98,11 @@ impl Generations {
         self.expected = generation;
         is_missing
     }
+
+    /// Expects no events for the latest generations of the last check.
+    fn skip_quiet(&mut self, quiet_generations: u64) {
+        self.expected = self.expected.saturating_sub(quiet_generations);
+    }
 }
 
 /// The ledger's answers about credentials, which its events make stale.
@@ -216,6 +221,7 @@ async fn detect_missed_changes(
     let (plans, _) = tokio::join!(client.plans(), client.status(true));
     if let Ok(plans) = plans {
         due.everything = generations.check(plans.generation);
+        generations.skip_quiet(plans.quiet_generations);
     }
     let cached_version = latest.borrow().as_ref().map(|policy| policy.rules_version);
     if let Some(cached_version) = cached_version.filter(|version| *version < supports) {

@@ -39,7 +39,7 @@ const FEWER_TOKENS: [(u64, u64); 3] = [(200, 100), (20, 10), (1, 1)];
 
 /// Most tenants, keys of one user in each, and models that are asked about.
 const TENANTS_MAX: usize = 8;
-const KEYS_MAX: u32 = 20;
+const KEYS_MAX: usize = 20;
 const MODELS_MAX: usize = 3;
 
 /// A budget that has refused a real request still counts as blocking while at least this part of it is used, in parts
@@ -285,18 +285,10 @@ impl StandingChecker<'_> {
     }
 
     async fn keys_of(&self, user: &UserId) -> Result<Vec<v1::CredentialEntry>, CallError> {
-        let tenant = Some(self.tenant.to_string());
-        let user = Some(user.to_string());
-        let page = Some(v1::Page { entries_max: KEYS_MAX, ..Default::default() });
-        match self
-            .call
-            .client
-            .search_keys(v1::SearchKeysRequest { tenant, user, page, ..Default::default() })
-            .await
-        {
+        match self.call.client.list_keys_of(self.tenant, Some(user.to_string())).await {
             // A gateway's credential may list no keys.
             Err(error) if error.reason() == Some(ErrorReason::Denied) => Ok(Vec::new()),
-            found => Ok(found?.credentials),
+            found => Ok(found?.into_iter().take(KEYS_MAX).collect()),
         }
     }
 

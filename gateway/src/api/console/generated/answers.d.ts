@@ -410,7 +410,9 @@ export type Key = {
   labels: Labels;
   last_use_unknown?: boolean;
   last_used?: string;
+  makes_keys?: string;
   names_users: boolean;
+  parent?: string;
   role: RoleName | null;
   secret?: string;
   set_at: Instant;

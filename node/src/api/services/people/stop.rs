@@ -52,7 +52,8 @@ impl PeopleService {
             // Lists the person's keys, and those that the person made for others.
             reader.read_in_parts(|_, book, after: Option<CredentialId>| {
                 let rows: Vec<_> = book.credentials_after(after.as_ref()).take(LOOK).collect();
-                for row in &rows {
+                // Children end with their parent.
+                for row in rows.iter().filter(|row| row.options.parent.is_none()) {
                     if report.warnings.len() < PERSON_KEYS_LISTED_MAX {
                         report.warnings.extend(cx.warn_of_missed_key(book, row, &user));
                     }

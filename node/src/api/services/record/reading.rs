@@ -121,6 +121,7 @@ impl Selection {
             filters.push(is("tenant", [tenant.as_str()]));
             filters.extend(user.as_ref().map(|user| is("user", [user.as_str()])));
         }
+        filters.extend(access::caller().and_then(|caller| caller.make_child_filter()));
         let mut selector = Selector::new(&filters)?;
         if let ReadableRows::Lead { tenants, own } = readable {
             selector = selector.within(tenants, own.and_then(|own| Some((own.tenant, own.user?))));

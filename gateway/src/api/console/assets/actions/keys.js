@@ -157,9 +157,12 @@ export function rotateKey(key) {
     return () => showSecret(rotated);
   };
   const about = h("p", {}, "The key gets a new secret, and the old one stops working. Its name, its budget and its usage stay.");
-  const content = [ownKeyWarning(key, "the new secret"), about, field("Expires", expiries)];
+  const content = [ownKeyWarning(key, "the new secret"), about, childrenWarning(key), field("Expires", expiries)];
   ask({ title: `Rotate the key ${legible(key.id)}`, content, confirm: "Rotate key", isGrave: true, act });
 }
+
+/** @param {Key} key */
+const childrenWarning = (key) => Boolean(key.makes_keys) && h("p", {}, "The keys that it has made are removed.");
 
 /**
  * Tells a member or lead how far the expiry can move, and leads to the rotation for more.
@@ -216,6 +219,6 @@ export function removeKey(key) {
     return "The key is removed.";
   };
   const about = h("p", {}, "Programs that use it are refused from now on. Its requests stay in the record. You cannot undo this.");
-  const content = [ownKeyWarning(key, "another key"), about];
+  const content = [ownKeyWarning(key, "another key"), about, childrenWarning(key)];
   ask({ title: `Remove the key ${legible(key.id)}`, content, confirm: "Remove key", isGrave: true, act });
 }

@@ -26,7 +26,7 @@ export function keyTools(key) {
   const isOwn = key.user !== null && key.user === me.user;
   if (!may("removeKey") || !(isOwn || manages(key.tenant))) return null;
   // Only operators give a new secret or expiry to a key that an operator has made. The keys of members and leads have a prefix.
-  const mayRenew = !key.stopped && (isOperator() || (key.forward_only && key.id.startsWith("sso-")));
+  const mayRenew = !key.stopped && !key.parent && (isOperator() || (key.forward_only && key.id.startsWith("sso-")));
   const target = `key ${legible(shortName(key))}`;
   return [
     mayRenew && may("setKeyExpiry") && rowButton("Change expiry", `of ${target}`, () => changeExpiry(key)),
@@ -45,7 +45,11 @@ export function keyEnd(key) {
 }
 
 /** @param {Key} key */
-export const keyLastUse = ({ last_used, last_use_unknown }) => (last_used ? pastDay(last_used) : soft(last_use_unknown ? "unknown" : "never"));
+export function keyLastUse({ last_used, last_use_unknown, parent }) {
+  // The requests of a child count as its parent's.
+  if (parent) return null;
+  return last_used ? pastDay(last_used) : soft(last_use_unknown ? "unknown" : "never");
+}
 
 /** @param {Key} key */
 export function freezeMark({ freeze }) {
@@ -54,11 +58,17 @@ export function freezeMark({ freeze }) {
 }
 
 /** @param {Key} key */
-export const keyTitle = (key) => [
-  key.tenant ? whoLink({ tenant: key.tenant, labels: { key: key.id } }, shortName(key)) : name(key.id),
-  key.freeze && [" ", freezeMark(key)],
-  h("small", {}, joined([key.tenant === null && key.role, name(key.description), ...pairs(key.labels).map(name)])),
-];
+export function keyTitle(key) {
+  // The label `key` of a child's requests names its parent. Another label has the child's id.
+  const labels = key.parent ? Object.fromEntries(Object.entries(key.labels).filter(([, value]) => value === key.id)) : { key: key.id };
+  const kind = key.parent ? ["child of ", name(key.parent)] : key.makes_keys ? "makes keys" : key.tenant === null && key.role;
+  return [
+    Boolean(key.parent) && soft("↳ "),
+    key.tenant ? whoLink({ tenant: key.tenant, labels }, shortName(key)) : name(key.id),
+    key.freeze && [" ", freezeMark(key)],
+    h("small", {}, joined([kind, name(key.description), ...pairs(key.labels).map(name)])),
+  ];
+}
 
 /** @param {Key[]} keys */
 export function keyTable(keys) {

@@ -41,8 +41,8 @@ function tenantKeys(search) {
       await Promise.all(read);
     }
     /** @param {Key} key */
-    const budget = ({ id }) => {
-      const line = known.get(id);
+    const budget = ({ id, parent }) => {
+      const line = parent ? undefined : known.get(id);
       return line && (line.limit === null ? [exact(line.used, line.unit), soft(", no budget")] : limitCell(line));
     };
     return table("Keys", keys, [
