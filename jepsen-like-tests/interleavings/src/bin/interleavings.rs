@@ -33,7 +33,7 @@ struct Args {
     /// Number of threads; the result does not depend on it
     #[arg(long, default_value_t = 2)]
     threads: usize,
-    /// Simulate only the world with this number, and print its events
+    /// Simulate only the world with this number, and print its events. If it fails, also print its shortest failing script
     #[arg(long)]
     only: Option<u64>,
     /// Write the result as JSON to this file
@@ -158,7 +158,7 @@ fn explain(seed: u64, number: u64, kind: Kind) -> Vec<String> {
     let attempts = if kind == Kind::Assertion { SHRINK_STOPPED_MAX } else { SHRINK_ATTEMPTS_MAX };
     let tape = shrink(tape_of(seed, number), kind, attempts);
     let (mut script, found) = simulate_with_log(Choices::replay(tape));
-    script.extend(found.iter().map(|found| format!("=> {found}")));
+    script.extend(found.iter().map(|(_, text)| format!("=> {text}")));
     println!("the shortest failing script of world {number}:");
     for line in &script {
         println!("  {line}");
@@ -167,13 +167,13 @@ fn explain(seed: u64, number: u64, kind: Kind) -> Vec<String> {
 }
 
 /// Simulates a world. Returns its events and its violations.
-fn simulate_with_log(mut choices: Choices) -> (Vec<String>, Vec<String>) {
+fn simulate_with_log(mut choices: Choices) -> (Vec<String>, Vec<(Kind, String)>) {
     let script = Script::default();
     let lines = script.clone();
     let violations = parked::guarded(move || play(&mut choices, Some(script)).found);
     let violations = match violations {
-        Ok(violations) => violations.iter().map(ToString::to_string).collect(),
-        Err(panic_message) => vec![format!("the ledger panics: {panic_message}")],
+        Ok(violations) => violations.iter().map(|found| (found.kind, found.to_string())).collect(),
+        Err(panic_message) => vec![(Kind::Assertion, format!("the ledger panics: {panic_message}"))],
     };
     (lines.lines(), violations)
 }
@@ -183,13 +183,14 @@ fn show_one(seed: u64, number: u64) -> ExitCode {
     for line in script {
         println!("{line}");
     }
-    for found in &found {
-        println!("=> {found}");
+    for (_, text) in &found {
+        println!("=> {text}");
     }
-    if found.is_empty() {
+    let Some((kind, _)) = found.first() else {
         println!("pass: world {number} of seed {seed}");
         return ExitCode::SUCCESS;
-    }
+    };
+    explain(seed, number, *kind);
     ExitCode::FAILURE
 }
 
