@@ -132,6 +132,7 @@ impl Book {
         // An operator may have corrected the same usage.
         let amount = if is_in_epoch { self.clamp_to_settled(row_index, amount) } else { amount };
         let lineage = self.lineages.get_mut(row_index);
+        let credits_before = lineage.credits_amount();
         let sink = &mut self.entry.sink;
         // In the running epoch, the refund lowers the usage. After the epoch has ended, it only repays debt and returns
         // lasting credits.
@@ -142,7 +143,8 @@ impl Book {
             lineage.refund_after_epoch(leg.epoch_start_ms, amount.into(), booked_at_ms, sink);
             None
         };
-        if changed.is_some_and(|leg| leg.amount > 0) && self.header.rules_version >= REFUND_EFFECTS {
+        let has_more = changed.is_some_and(|leg| leg.amount > 0) || lineage.credits_amount() > credits_before;
+        if has_more && self.header.rules_version >= REFUND_EFFECTS {
             self.rearm_thresholds(row_index);
         }
         self.store_lineage_output(row_index);

@@ -93,8 +93,12 @@ impl Tally {
         let unit = unit_of_limit(self.lineages.at(lineage_index).limit);
         let clock_ms = self.clock_ms;
         let is_of_tenant = self.lineages.at(lineage_index).scope == [Dimension::Tenant];
+        // The plan alone refuses this, so the ledger does not look at the balance.
+        if !is_of_tenant && matches!(adjust.what, Adjustment::GrantLasting(_) | Adjustment::TakeLasting(_)) {
+            return false;
+        }
         let Some(balance) = self.lineages.balance(lineage_index) else { return false };
-        let takes_credits = is_of_tenant && balance.shape == Shape::Total && balance.rule.is_some();
+        let takes_credits = balance.shape == Shape::Total && balance.rule.is_some();
         if let Adjustment::Grant(_)
         | Adjustment::Take(_)
         | Adjustment::Boost { .. }

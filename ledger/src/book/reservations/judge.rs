@@ -11,7 +11,7 @@ use crate::ids::LimitId;
 use crate::limits::{BOOSTS_PER_LINEAGE_MAX, LIMITS_PER_PLAN_MAX, SLOT_RETRY_MS};
 use crate::plan::{Ladder, Level, Rule};
 use crate::record::{Freeze, FreezeCause, Header, LimitKind, Lineage};
-use crate::rules::{DEGRADED_REFUSALS, LONG_WAITS, SPENT_TIERS};
+use crate::rules::{BOOST_GRANTS, DEGRADED_REFUSALS, LONG_WAITS, SPENT_TIERS};
 use crate::unit::{Amounts, Unit};
 
 /// What a request needs of one lineage.
@@ -309,10 +309,8 @@ pub(crate) fn find_refill_time(lineage: &Lineage, wanted: u128, now_ms: u64) -> 
 /// Projects a lineage to `at_ms`, assuming that no command changes it before then. `None`: past the known epoch bounds.
 fn project_idle_lineage(lineage: &Lineage, at_ms: u64, calendars: &Calendars) -> Option<Lineage> {
     let mut passed = lineage.clone();
-    // What is available after a boost does not depend on the rules version.
-    passed
-        .advance(at_ms, crate::rules::RULES_VERSION_FIRST, calendars, &mut LineageOutput::default())
-        .ok()?;
+    // What is available after a boost depends on the rules version only if there are credits, and these came later.
+    passed.advance(at_ms, BOOST_GRANTS, calendars, &mut LineageOutput::default()).ok()?;
     Some(passed)
 }
 
