@@ -130,7 +130,7 @@ def an_upgrade_of_an_earlier_chart_keeps_the_plan_and_closes_the_gateways() -> N
 
 def a_gateway_serves_while_an_upgrade_a_restart_and_a_rollback_overlap() -> None:
     with expect_a_gateway_throughout():
-        for line in pages.read_commands(PAGE, "Installations from before 0.8.0"):
+        for line in pages.read_commands(PAGE, "Gateways with the policy Parallel"):
             type_command(line)
         revision = read_revision()
         helm(*UPGRADE, "--set=gateway.podLabels.update=first")

@@ -64,7 +64,7 @@ OrderedReady would wait for all pods, but could never start the first one, which
 {{- if and (eq (len $ready) 1) (include "holdfast.has-preflight" .root) }}
   {{- $only := (first $ready).metadata }}
   {{- if and (ne $only.name (printf "%s-0" $name)) (ne (dig "annotations" "holdfast/template" "" $only) .digest) }}
-    {{- fail (printf "this upgrade would stop %s, the only ready gateway. Nothing was changed. Wait for the others, or follow \"Installations from before 0.8.0\" in docs/operate/kubernetes.md." $only.name) }}
+    {{- fail (printf "this upgrade would stop %s, the only ready gateway. Nothing was changed. Wait for the others, or follow \"Gateways with the policy Parallel\" in docs/operate/kubernetes.md." $only.name) }}
   {{- end }}
 {{- end }}
 {{- end }}
