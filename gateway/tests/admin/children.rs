@@ -84,6 +84,9 @@ async fn a_child_spends_its_own_cap_and_its_parents_budget() {
     })
     .await;
     assert!(report.to_string().contains("boss.t7"), "{report}");
+    let of_child =
+        company.ask(200, &boss, "GET /usage/report?by=task&key=boss.t7&kind=settlement", Value::Null).await;
+    assert_eq!(each(&of_child["lines"], "/requests"), [2], "{of_child}");
     for path in ["/api/admin/usage/report?by=task", "/api/usage/report?by=task"] {
         let own = company.gateway.get(path, &[("authorization", &format!("Bearer {other}"))]).await.text;
         assert!(own.contains("boss.t8") && !own.contains("boss.t7"), "{own}");

@@ -48,6 +48,20 @@ impl Caller {
 }
 
 impl Context {
+    /// A child's rows have its parent as their key. So a filter for the key of one child, also of a child that is gone, must
+    /// look at the parent's label.
+    pub(in crate::api) fn direct_filter_to_child(&self, filter: &mut v1::UsageFilter) {
+        let ("key", [id]) = (filter.column.as_str(), filter.values.as_slice()) else { return };
+        let label = self.replica().read(|book| {
+            let options_of = |id: &str| Some(&book.credential(&CredentialId::new(id).ok()?)?.options);
+            let is_child = options_of(id).is_none_or(|options| options.parent.is_some());
+            options_of(id.rsplit_once('.').filter(|_| is_child)?.0)?.makes_keys.clone()
+        });
+        if let Some(label) = label {
+            filter.column = format!("label:{label}");
+        }
+    }
+
     /// The secret of the parent key that makes this call, also if access is open. The call counts as one of that key's changes.
     pub(in crate::api) async fn admit_parent(&self, at: Instant) -> Result<SecretHash, Failure> {
         self.wait_for_read_point(false, at).await?;

@@ -88,6 +88,7 @@ impl Selection {
             let spelled: Vec<String> = changed.filter_map(|name| spelling.text(Some(name.clone()))).collect();
             filter.values.extend(spelled);
         }
+        filters.iter_mut().for_each(|filter| cx.direct_filter_to_child(filter));
         let user: Option<UserId> = fields::parse_optional_name("as_user", spelling.text(as_user).as_deref())?;
         let requested_subject =
             match fields::parse_optional_name::<TenantId>("as_tenant", as_tenant.as_deref())? {
