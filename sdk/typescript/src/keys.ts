@@ -30,7 +30,7 @@ export function createChild(clock: Clock, name: Name, { amounts, expiresInMs }: 
     expiresAt = end.toISOString();
   }
   const body = JSON.stringify({ name: encodeName("name", name), amounts, expires_at: expiresAt });
-  return { kind: "change", id: "", method: "POST", path: "/api/admin/keys", body, answerHas: "secret" };
+  return { kind: "change", id: "", method: "POST", path: "/api/admin/keys", body, answerHas: "labels" };
 }
 
 export function removeChild(id: string): Request {
