@@ -8,14 +8,19 @@ use crate::client::chat;
 use crate::cluster::eventually;
 
 impl Company {
-    /// Adds the label `task` and a limit on it to the plan, and makes the parent `boss`. Returns its secret.
-    pub(super) async fn make_parent(&self, mut key: Value) -> String {
+    /// Adds the label `task` and a limit on it to the plan.
+    pub(super) async fn declare_tasks(&self) {
         let label = "  task: { from: credential, idle: 1d }\n";
         let limit = "  task-cap: { scope: tenant+task, unit: micros, ladder: none, period: { limit: 5 EUR, every: lifetime } }\n";
         let plan = usual_plan()
             .replace("\nlabels:\n", &format!("\nlabels:\n{label}"))
             .replace("\nlimits:\n", &format!("\nlimits:\n{limit}"));
         self.ledger.publish_plan(&plan, None, false, "ops").await.unwrap();
+    }
+
+    /// Makes the parent `boss`. Returns its secret.
+    pub(super) async fn make_parent(&self, mut key: Value) -> String {
+        self.declare_tasks().await;
         key["id"] = "boss".into();
         key["tenant"] = "acme".into();
         key["makes_keys"] = "task".into();

@@ -18,13 +18,18 @@ fn examples(section: &str, beginning: &str) -> Vec<&'static str> {
 async fn the_examples_of_keys_and_of_usage_work() {
     let company = Company::new().await;
     let ada = company.member("acme", "ada");
+    company.declare_tasks().await;
     let mut made = Value::Null;
     for body in examples("Keys", "{\"") {
-        let body: Value = serde_json::from_str(body).unwrap();
+        let body: Value = serde_json::from_str(&body.replace("USD", "EUR")).unwrap();
         if body.as_object().unwrap().keys().all(|field| field == "expires_at" || field == "never") {
             company
                 .ask(200, OPERATOR, &format!("POST /keys/{}/expiry", made["id"].as_str().unwrap()), body)
                 .await;
+            continue;
+        }
+        if body.get("amounts").is_some() {
+            company.make_child(made["secret"].as_str().unwrap(), body).await;
             continue;
         }
         let is_own = body.as_object().unwrap().len() == 1;
