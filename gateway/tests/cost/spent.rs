@@ -16,6 +16,7 @@ const ROUTE: &str = "    degrade: { heavy: { model: { \"gpt-*\": llama, large: s
 const LIMITS: &str = "  team: { scope: tenant, unit: micros, period: { limit: 10 EUR, every: lifetime } }
   stop: { scope: tenant, unit: micros, match: { tenant: capped }, ladder: none, period: { limit: 10 EUR, every: lifetime } }
   tokens: { scope: tenant, unit: tokens, match: { tenant: counted }, period: { limit: 20_000, every: lifetime } }
+  many: { scope: tenant, unit: tokens, match: { tenant: \"roomy*\" }, period: { limit: 10_000_000, every: lifetime } }
   of-gpt: { scope: tenant, unit: requests, match: { model: gpt-x }, period: { limit: 100, every: lifetime } }
 prices:
   models:
@@ -71,21 +72,28 @@ impl Site {
 #[tokio::test(flavor = "multi_thread")]
 async fn money_does_not_cut_a_free_answer_and_cuts_a_cheap_one_at_its_own_price() {
     let site = Site::new(ROUTE).await;
-    site.spend("acme", json!({"micros": 9_960_000})).await;
-    for headers in [&[][..], &[AGENT]] {
-        for maximum in [Some(16_000), None] {
-            let answer = site.ask("acme", "gpt-x", maximum, headers).await;
-            with(200, &answer);
-            assert_eq!(answer.headers["x-quota-tier"], "DEGRADED_HEAVY");
-            assert_eq!(site.last_sent(), ("llama".to_owned(), maximum), "{headers:?}");
+    // The second tenant has a budget of tokens too.
+    for tenant in ["acme", "roomy"] {
+        site.spend(tenant, json!({"micros": 9_960_000})).await;
+        for headers in [&[][..], &[AGENT]] {
+            for maximum in [Some(16_000), None] {
+                let answer = site.ask(tenant, "gpt-x", maximum, headers).await;
+                with(200, &answer);
+                assert_eq!(answer.headers["x-quota-tier"], "DEGRADED_HEAVY");
+                assert_eq!(site.last_sent(), ("llama".to_owned(), maximum), "{tenant} {headers:?}");
+            }
         }
     }
     // The 0.04 EUR that are left pay for 13 333 tokens of the small model.
-    for (tenant, maximum) in [("bounded", Some(16_000)), ("open", None)] {
+    for (tenant, maximum) in [("bounded", Some(16_000)), ("open", None), ("roomy-open", None)] {
         site.spend(tenant, json!({"micros": 9_960_000})).await;
         with(200, &site.ask(tenant, "large", maximum, &[AGENT]).await);
-        assert_eq!(site.last_sent(), ("small".to_owned(), Some(13_333)));
+        assert_eq!(site.last_sent(), ("small".to_owned(), Some(13_333)), "{tenant}");
     }
+    // Without a cheaper model, the money still cuts the answer.
+    site.spend("roomy-small", json!({"micros": 9_994_000})).await;
+    with(200, &site.ask("roomy-small", "small", None, &[AGENT]).await);
+    assert_eq!(site.last_sent(), ("small".to_owned(), Some(2_000)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

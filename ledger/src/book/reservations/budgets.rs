@@ -76,11 +76,16 @@ impl Book {
             }
         }
 
-        // A shortened request gets a maximum anyway.
-        let is_shortened = granted != request.amounts_asked();
+        // A shortened request gets a maximum anyway. But if only money is short, a cheaper model may write all its tokens.
+        let asked = request.amounts_asked();
+        let keeps_tokens =
+            !route.degrade.heavy.models.is_empty() && granted.get(Unit::Tokens) == asked.get(Unit::Tokens);
         let bound = |case: Amounts| {
-            let case = if is_shortened { worst_case.prompt } else { case };
-            granted.raised_to(&case.capped_at(&route.reservation_max))
+            let mut most = if granted == asked { case } else { worst_case.prompt };
+            if keeps_tokens {
+                most.set(Unit::Tokens, case.get(Unit::Tokens));
+            }
+            granted.raised_to(&most.capped_at(&route.reservation_max))
         };
         let prompt = bound(worst_case.prompt);
         let capped = bound(worst_case.capped);
