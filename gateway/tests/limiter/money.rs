@@ -37,6 +37,8 @@ async fn the_example_and_the_gateway_book_the_same_for_the_same_chats() {
         (400, json!({"max_tokens": 30, "model": "unpriced"})),
         (200, json!({"max_tokens": 30, "metadata": {"stand_in_prompt_tokens": 480_000}})),
         (200, json!({"max_tokens": 90, "metadata": {"stand_in_tokens": 90}})),
+        // Only the gateway reserves once more for the cheaper model. Debt stops that too.
+        (200, json!({"max_tokens": 30, "metadata": {"stand_in_prompt_tokens": 480_000}})),
         (429, json!({"max_tokens": 9_000})),
     ];
     for (status, fields) in chats {
@@ -56,7 +58,7 @@ async fn the_example_and_the_gateway_book_the_same_for_the_same_chats() {
         }
     }
     let booked = async |tenant: &str| -> Vec<Value> {
-        let mut rows = rows(&gateway, &format!("tenant={tenant}&kind=settlement"), 6).await;
+        let mut rows = rows(&gateway, &format!("tenant={tenant}&kind=settlement"), 7).await;
         for row in &mut rows {
             row.as_object_mut().unwrap().retain(|name, _| {
                 ["model", "token", "price", "cost", "source"].iter().any(|part| name.contains(part))
