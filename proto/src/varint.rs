@@ -27,7 +27,6 @@ pub(crate) fn push_field(out: &mut Vec<u8>, key: u32, value: u64) {
 }
 
 /// Writes up to 8 bytes at once.
-#[inline(never)]
 fn push_long(out: &mut Vec<u8>, value: u64) {
     // Spread the lowest 56 bits over 8 bytes: split them into groups of 28 bits, then of 14, then of 7.
     let word = value & 0x0fff_ffff | (value & 0x00ff_ffff_f000_0000) << 4;
@@ -35,12 +34,7 @@ fn push_long(out: &mut Vec<u8>, value: u64) {
     let word = word & 0x007f_007f_007f_007f | (word & 0x3f80_3f80_3f80_3f80) << 1;
     if value >> 56 != 0 {
         out.extend_from_slice(&(word | MORE).to_le_bytes());
-        // The ninth byte has the highest bit of the number as its top bit. If that is set, a tenth byte holds it.
-        out.push((value >> 56) as u8);
-        if value >> 63 != 0 {
-            out.push(1);
-        }
-        return;
+        return push_varint(out, value >> 56);
     }
     // Write all 8 bytes, with the top bit set in each used byte but the last. Then cut off the unused bytes.
     let unused_bytes = word.leading_zeros() as usize / 8;

@@ -19,7 +19,7 @@ use holdfast_ceiling::{Full, Permit};
 use holdfast_ledger::cache::prefetch_shared;
 use holdfast_ledger::plan::Wording;
 use holdfast_ledger::{Answer, Command};
-use holdfast_proto::fast::{self, Detail, Head, Reply};
+use holdfast_proto::fast::{self, DecodedCommand, Detail, Reply};
 use holdfast_proto::limits::BATCH_COMMANDS_MAX;
 use holdfast_proto::{Failure, FieldError};
 use tokio::sync::watch;
@@ -194,12 +194,11 @@ impl<W: Wire> Batch<W> {
             self.cx.metrics.access_unproven.inc();
         }
         for (index, decoded) in decoded.enumerate() {
-            // A command is large, so it is not moved before it joins its group.
-            let mut decoded = decoded?;
-            let head = Head { by: self.admitted.sender(decoded.head.by), ..decoded.head };
+            let DecodedCommand { mut head, mut command } = decoded?;
+            head.by = self.admitted.sender(head.by);
 
             // A command that passes the checks joins a group. Any other is refused at once.
-            let checked = match &mut decoded.command {
+            let checked = match &mut command {
                 _ if count > BATCH_COMMANDS_MAX => Err(too_many_commands(count).into()),
                 Ok(command) => self.check(command, credential_failure.as_ref()),
                 Err(error) => Err(error.clone().into()),
@@ -217,7 +216,7 @@ impl<W: Wire> Batch<W> {
                         group.commands.reserve_exact(room);
                         group.pending_answers.reserve_exact(room);
                     }
-                    group.add(head, decoded.command?, original_id);
+                    group.add(head, command?, original_id);
                 }
                 Err(failure) => {
                     self.cx.metrics.count_failure(failure.reason);
