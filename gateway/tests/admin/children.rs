@@ -80,6 +80,8 @@ async fn a_child_spends_its_own_cap_and_its_parents_budget() {
     assert_eq!(company.find_line(&boss, "key=boss", "key").await["remaining"], 20);
     assert_eq!(company.find_line(&boss, "task=boss.t7", "task-cap").await["used"], 1_040);
     company.ask(403, &other, "GET /quota?tenant=acme&label=task=boss.t7", Value::Null).await;
+    let as_key = company.ask(400, OPERATOR, "GET /quota?tenant=acme&label=key=boss.t7", Value::Null).await;
+    assert!(as_key.to_string().contains("task=boss.t7"), "{as_key}");
     assert_eq!(company.ask(200, &other, "GET /api/me", Value::Null).await["name"], "boss.t8");
 
     let report = eventually("the record has the rows", async || {

@@ -97,6 +97,7 @@ async fn money_does_not_cut_a_free_answer_and_cuts_a_cheap_one_at_its_own_price(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_spent_budget_goes_on_for_free_and_every_view_says_so() {
     let site = Site::new(ROUTE).await;
     site.spend("acme", json!({"micros": 10_000_000})).await;

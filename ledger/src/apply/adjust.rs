@@ -89,6 +89,7 @@ impl Book {
                 format!("limit {} is keyed by {}: give exactly these values", limit.id, limit.scope_text());
             return Err(invalid("limit", problem));
         }
+        self.check_key_label(key.tenant.as_ref(), &key.dimensions)?;
         Ok(limit)
     }
 

@@ -53,6 +53,7 @@ impl Book {
         if labels.iter().count() > 1 {
             return Err(invalid("labels", "a freeze has at most one label"));
         }
+        self.check_key_label(Some(&scope.tenant), labels)?;
         let Some((name, _)) = labels.iter().next() else { return Ok(()) };
         match plan.source_of(name) {
             None => Err(invalid("labels", format!("the active plan has no label {name}"))),

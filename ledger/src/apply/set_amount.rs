@@ -28,6 +28,7 @@ impl Book {
         let plan = &self.plan().ok_or_else(no_plan_refusal)?.plan;
         if let Some(amount) = set.amount {
             check_subject(plan, &set.subject, amount)?;
+            self.check_key_label(set.subject.tenant.as_ref(), &set.subject.dimensions)?;
             let rows = &self.generations.amounts.versions.rows;
             if rows.len() >= AMOUNTS_MAX && !rows.contains_key(&set.subject) {
                 return Err(Refusal::Overloaded { ceiling: "amounts" });

@@ -12,7 +12,7 @@ use crate::answer::{Answer, Refusal};
 use crate::book::Book;
 use crate::credential::{Credential, CredentialRow, KeyOptions, SetChildKey, is_child_id};
 use crate::ids::{ActorName, CredentialId, LimitId, TenantId};
-use crate::labels::{Labels, LineageId, SetAmount};
+use crate::labels::{KEY, Labels, LineageId, SetAmount};
 use crate::limits::{
     CHILD_KEY_LEEWAY_MS, CHILD_KEY_LIFE_MS, CHILD_KEYS_EXPIRED_PER_ENTRY_MAX, CHILD_KEYS_MAX,
 };
@@ -78,6 +78,21 @@ impl Book {
             self.set_amount_quietly(amount);
         }
         Ok(Answer::Credential { changed: true })
+    }
+
+    /// Refuses the id of a child as the label `key`. No request has that label, so a freeze or an amount would have no effect.
+    ///
+    /// # Errors
+    /// The refusal names the label that has the child's id.
+    pub fn check_key_label(&self, tenant: Option<&TenantId>, labels: &Labels) -> Result<(), Refusal> {
+        let row = labels.get(KEY).and_then(|id| self.credentials.get(&CredentialId::new(id).ok()?));
+        let own = row.filter(|row| row.credential.holder.tenant() == tenant);
+        match own.and_then(|row| Some((&row.id, row.find_child_label()?))) {
+            Some((id, label)) => {
+                Err(invalid("labels", format!("{id} is a child key; name it with the label {label}={id}")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Checks the options of a key that makes keys.

@@ -63,10 +63,18 @@ impl Context {
         subject: Option<(&TenantId, Option<&UserId>)>,
         requested: &Labels,
     ) -> Result<Labels, Failure> {
-        let Some(caller) = super::caller() else { return Ok(requested.clone()) };
+        let caller = super::caller();
         self.replica().read(|book| {
-            let own = caller.own_labels(book).joined(&caller.select_child_label(book, requested));
-            caller.permissions(book).labels_to_read(subject, requested, &own)
+            let labels = match &caller {
+                Some(caller) => {
+                    let own = caller.own_labels(book).joined(&caller.select_child_label(book, requested));
+                    caller.permissions(book).labels_to_read(subject, requested, &own)?
+                }
+                None => requested.clone(),
+            };
+            let tenant = subject.map(|(tenant, _)| tenant);
+            book.check_key_label(tenant, requested).map_err(|refusal| Failure::from(&refusal))?;
+            Ok(labels)
         })
     }
 }

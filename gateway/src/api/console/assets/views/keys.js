@@ -22,10 +22,10 @@ const PAGE = 25;
 const CALLS_AT_ONCE = 5;
 
 /** @param {Key} key */
-async function budgetLine({ id, tenant }) {
+async function budgetLine({ id, tenant, parent }) {
   const limit = budgetOf("tenant+key");
   /** @type {Quota | undefined} */
-  const quota = limit && tenant ? await get("quota", { tenant, label: `key=${id}` }).catch(absent) : undefined;
+  const quota = limit && tenant && !parent ? await get("quota", { tenant, label: `key=${id}` }).catch(absent) : undefined;
   return quota?.limits.find((line) => line.id === limit);
 }
 
@@ -41,8 +41,8 @@ function tenantKeys(search) {
       await Promise.all(read);
     }
     /** @param {Key} key */
-    const budget = ({ id, parent }) => {
-      const line = parent ? undefined : known.get(id);
+    const budget = ({ id }) => {
+      const line = known.get(id);
       return line && (line.limit === null ? [exact(line.used, line.unit), soft(", no budget")] : limitCell(line));
     };
     return table("Keys", keys, [
