@@ -1,6 +1,7 @@
 //! Settlements over the JSON API while the ledger is away.
 
 use holdfast_client::{Amounts, Request, ReservationId, Unit, v1};
+use holdfast_proto::ledger::command::Report;
 use serde_json::json;
 
 use crate::admission::shards::{POOL, ROUTE, cut_off_soon};
@@ -318,4 +319,40 @@ async fn unheld_units_that_arrive_after_a_refund_or_a_correction_are_not_booked(
         assert_eq!(world.used("acme", "tokens").await, booked);
     }
     world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refund_covers_a_run_that_arrives_after_its_unheld_units() {
+    let world = World::new(&plan("", TOKENS)).await;
+    let request = |amounts: Amounts| v1::Request {
+        tenant: "acme".into(),
+        route: "chat".into(),
+        amounts: Some(amounts.into()),
+        ..Default::default()
+    };
+    let tokens = Amounts::NONE.with(Unit::Tokens, 500);
+    for (sequence, refunded, billed) in [(1, Amounts::NONE, None), (2, tokens, Some(70))] {
+        let id = new_id(&world);
+        let unheld = Report::new(new_id(&world), (&request(tokens)).try_into().unwrap());
+        world.ledger.report(&Report { key: Report::late_key(id), ..unheld }).await.unwrap();
+        let refund = v1::ReverseRequest {
+            id: new_id(&world).to_string(),
+            booking: id.to_string(),
+            amounts: Some(refunded.into()),
+            actor: "ops".into(),
+            reason: "failed".into(),
+        };
+        world.ledger.reverse(refund).await.unwrap();
+
+        let request = Some(request(Amounts::NONE.with(Unit::Micros, 70)));
+        let runs = vec![v1::UsageRun { sequence, id: id.to_string(), request, ..Default::default() }];
+        world.ledger.add_runs(v1::AddRunsRequest { gateway: "a".into(), boot_epoch: 1, runs }).await.unwrap();
+        let rows = world.ledger.usage_page(v1::ListUsageRequest::default()).await.unwrap().rows;
+        let row = rows.iter().find(|row| row.id == id.to_string()).unwrap();
+        assert_eq!(
+            row.used.as_ref().and_then(|used| Amounts::try_from(used).unwrap().get(Unit::Micros)),
+            billed
+        );
+    }
+    assert!(world.ledger.verify_usage(|_, _, _| {}).await.unwrap().is_clean());
 }

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 
 use crate::answer::Answer;
 use crate::book::{Book, amount};
+use crate::command::Report;
 use crate::exact::Exact;
 use crate::ids::{GatewayName, ReservationId, ShardId};
+use crate::rules::CORRECTED_RESTS;
 use crate::unit::Amounts;
 use crate::usage::{AddRuns, Booking, BookingKind, Change, Details, LastRun, Run, Who};
 
@@ -56,7 +58,12 @@ impl Book {
                     }
                 }
             }
-            self.add_booking(booking, Change::from_fn(|unit| amount(used, unit)), run.details.clone());
+            let (billed, details) = if self.is_refunded_before_its_row(run) {
+                (&Amounts::NONE, Details::NONE)
+            } else {
+                (used, run.details.clone())
+            };
+            self.add_booking(booking, Change::from_fn(|unit| amount(billed, unit)), details);
         }
 
         for EndedShardUsage { booking, used } in usage_of_ended_shards.into_values() {
@@ -69,6 +76,14 @@ impl Book {
             self.put_last_run(LastRun { gateway: gateway.clone(), boot_epoch: *boot_epoch, sequence, at_ms });
         }
         Answer::RunsAdded { added }
+    }
+
+    /// The report of what a run has not held can reach the ledger before the run. A whole refund then finds only that report,
+    /// but is meant for the request. If the run's id has a refund of its own, the id was used again for other work.
+    fn is_refunded_before_its_row(&self, run: &Run) -> bool {
+        self.header.rules_version >= CORRECTED_RESTS
+            && !self.reversals.contains_key(&run.id)
+            && self.is_wholly_refunded(Report::late_id(run.id))
     }
 
     fn build_run_booking(&self, run: &Run, gateway: &GatewayName) -> Booking {
