@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use holdfast_client::{CallError, ErrorReason};
+use holdfast_proto::usage::FILTER_VALUES_MAX;
 
 use crate::common::node::{Node, Site, eventually};
 use crate::common::{Answer, program};
@@ -247,6 +248,26 @@ fn the_list_has_the_day_of_the_last_use() {
     let text = node.ask_text(&["key", "list"]);
     let last_word = |key: &str| text.lines().find(|line| line.starts_with(key))?.split_whitespace().last();
     assert_eq!(["busy", "idle", "service"].map(last_word), [Some(day), Some("never"), Some("unknown")]);
+}
+
+#[test]
+fn the_list_has_the_last_use_of_more_keys_than_a_filter_takes() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Site::new(folder.path(), "").start(&["--bootstrap"]);
+    node.publish(folder.path(), BUDGETS);
+    let file = folder.path().join("people.csv");
+    let users: String = (0..=FILTER_VALUES_MAX).map(|number| format!("user-{number}\n")).collect();
+    std::fs::write(&file, format!("user\n{users}")).unwrap();
+    node.ask(&["key", "import", file.to_str().unwrap(), "--tenant", "acme"]).document();
+    let list = || node.ask(&["key", "list"]).document()["keys"].as_array().unwrap().clone();
+    let ids: Vec<_> = list().iter().map(|key| key["id"].as_str().unwrap().to_owned()).collect();
+    spend(&node, "acme", &ids[FILTER_VALUES_MAX], "1 EUR");
+    // Another tenant's row with that name is no use of the key.
+    spend(&node, "beta", &ids[0], "1 EUR");
+    let mut keys = list();
+    assert!(keys.iter().all(|key| key["last_use_unknown"].is_null()));
+    keys.retain(|key| !key["last_used"].is_null());
+    assert!(keys.len() == 1 && keys[0]["id"] == ids[FILTER_VALUES_MAX], "{keys:?}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_proto::json::instant;
+use holdfast_proto::usage::FILTER_VALUES_MAX;
 use holdfast_proto::{ErrorReason, v1};
 
 use crate::client::Client;
@@ -13,9 +14,6 @@ const DAY_MS: u64 = 86_400_000;
 
 /// The record is read backwards to so many days before now, until every key is found. Most keys that are in use are found at once.
 const STEPS_DAYS: [u64; 4] = [2, 16, 128, u64::MAX];
-
-/// The most values of one filter.
-const KEYS_PER_REPORT: usize = 256;
 
 /// The kinds of rows that show that a key was used.
 const REQUEST_KINDS: [&str; 8] =
@@ -100,25 +98,20 @@ impl Client {
     ) -> Result<(), CallError> {
         let may_have_rows =
             |key: &&v1::CredentialEntry| has_own_rows(key) && (until_ms == 0 || key.created_at_ms < until_ms);
-        let open: Vec<&v1::CredentialEntry> =
-            keys.iter().filter(may_have_rows).filter(|key| !search.days.contains_key(&key.id)).collect();
-        for keys in open.chunks(KEYS_PER_REPORT) {
-            self.read_days(keys, from_ms, until_ms, search).await?;
+        let open = keys.iter().filter(may_have_rows).filter(|key| !search.days.contains_key(&key.id));
+        let open: BTreeMap<&str, &v1::CredentialEntry> = open.map(|key| (key.id.as_str(), key)).collect();
+        if open.is_empty() {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    async fn read_days(
-        &self,
-        keys: &[&v1::CredentialEntry],
-        from_ms: u64,
-        until_ms: u64,
-        search: &mut Search,
-    ) -> Result<(), CallError> {
-        let filters = vec![is("key", keys.iter().map(|key| key.id.as_str())), is("kind", REQUEST_KINDS)];
+        let mut filters = vec![is("kind", REQUEST_KINDS)];
+        // For more keys, one report of all keys is quicker than several that each read the whole range.
+        if open.len() <= FILTER_VALUES_MAX {
+            filters.push(is("key", open.keys().copied()));
+        }
         let request = v1::UsageReportRequest {
             selection: Some(v1::UsageSelection { from_ms, until_ms, filters, ..Default::default() }),
             by: ["key", "tenant", "day"].map(str::to_owned).into(),
+            only_latest_period: true,
             ..Default::default()
         };
         let v1::UsageReport { lines, coverage, .. } = self.usage_report(request, |_, _| {}).await?;
@@ -131,7 +124,7 @@ impl Client {
         let used = lines.into_iter().filter_map(|line| <[String; 3]>::try_from(line.values).ok());
         // An earlier key may have had the same name.
         let is_own = |[id, tenant, day]: &[String; 3]| {
-            let key = keys.iter().find(|key| key.id == *id && key.tenant.as_ref() == Some(tenant));
+            let key = open.get(id.as_str()).filter(|key| key.tenant.as_ref() == Some(tenant));
             key.is_some_and(|key| instant(key.created_at_ms).get(..day.len()) <= Some(day.as_str()))
         };
         // A key's later days come later.

@@ -118,6 +118,11 @@ enum Target {
     Adjustments(usize),
 }
 
+/// The first sum is the number of rows.
+fn counts_only_rows(sums: &Sums) -> bool {
+    sums[1..].iter().all(|sum| *sum == 0)
+}
+
 /// A report while its rows are added up.
 pub struct Lines {
     grouping: Grouping,
@@ -130,6 +135,8 @@ pub struct Lines {
     minute: Option<(u64, usize)>,
     /// The sums of each report row, by its ids in `fields` and `periods`.
     sums: HashMap<(usize, usize), Sums>,
+    /// If only the latest period is wanted: the id of that period, by the id in `fields`.
+    latest_periods: Option<HashMap<usize, usize>>,
     /// Each limit with its currency, and the sums of its adjustments.
     adjustments: Vec<(Vec<String>, String, Sums)>,
 }
@@ -147,8 +154,14 @@ impl Lines {
             by_key,
             minute: None,
             sums,
+            latest_periods: None,
             adjustments: Vec::new(),
         }
+    }
+
+    /// Of the report rows that differ only in their period, keeps only the latest.
+    pub fn keep_only_latest_period(&mut self) {
+        self.latest_periods = Some(HashMap::new());
     }
 
     /// How many rows are not added yet.
@@ -228,10 +241,24 @@ impl Lines {
         };
         match target {
             Target::Nowhere => {}
-            Target::ReportRows(fields) => add(self.sums.entry((fields, period)).or_default(), more),
+            Target::ReportRows(fields) => self.add_to_report_row(fields, period, more),
             Target::Adjustments(index) => add(&mut self.adjustments[index].2, more),
         }
         Ok(())
+    }
+
+    fn add_to_report_row(&mut self, fields: usize, period: usize, more: &Sums) {
+        // Rows come in the order of their time.
+        if let Some(latest_periods) = &mut self.latest_periods {
+            if counts_only_rows(more) {
+                return;
+            }
+            if let Some(earlier) = latest_periods.insert(fields, period).filter(|earlier| *earlier != period)
+            {
+                self.sums.remove(&(fields, earlier));
+            }
+        }
+        add(self.sums.entry((fields, period)).or_default(), more);
     }
 
     fn choose_target(&mut self, row: v1::UsageRow) -> Target {
@@ -272,13 +299,8 @@ impl Lines {
             let values = self.grouping.by.iter().filter_map(next).cloned().collect();
             (values, fields.next().cloned().unwrap_or_default(), sums)
         };
-        // The first sum is the number of rows.
-        let mut report_rows: Vec<_> = self
-            .sums
-            .into_iter()
-            .filter(|(_, sums)| sums[1..].iter().any(|sum| *sum != 0))
-            .map(report_row)
-            .collect();
+        let mut report_rows: Vec<_> =
+            self.sums.into_iter().filter(|(_, sums)| !counts_only_rows(sums)).map(report_row).collect();
         report_rows.sort_unstable();
         report_rows
     }

@@ -78,6 +78,27 @@ fn the_index_changes_no_answer() {
 }
 
 #[test]
+fn a_report_can_keep_only_the_latest_period() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, record) = month(dir.path(), 600, 30).unwrap();
+    let index = indexed(dir.path(), &record);
+    let by = ["key", "day"];
+    let mut latest = report(Reader::new(&record, None), (0, 0), &by, "", "kind=settlement").unwrap();
+    latest.reverse();
+    latest.dedup_by_key(|(values, ..)| values[0].clone());
+    latest.reverse();
+    assert!(latest.len() == 30 && latest.iter().any(|(values, ..)| values[1] != "2026-11-30"));
+    for index in [None, Some(&*index)] {
+        let mut reader = Reader::new(&record, index);
+        let selector = Selector::new(&[is("kind", ["settlement"])]).unwrap();
+        let mut lines = Lines::new(reader.kept.clone(), selector, Grouping::new(&by, "").unwrap());
+        lines.keep_only_latest_period();
+        while lines.step(&mut reader).unwrap() {}
+        assert_eq!(lines.finish(), latest);
+    }
+}
+
+#[test]
 fn the_index_keeps_no_value_in_memory_and_is_built_again_after_damage() {
     let dir = tempfile::tempdir().unwrap();
     let (_, record) = month(dir.path(), 600, 30).unwrap();

@@ -13365,6 +13365,9 @@ pub struct UsageReportRequest {
     pub zone: ::prost::alloc::string::String,
     #[prost(bool, tag = "4")]
     pub stale: bool,
+    /// Of the lines that differ only in their period, gives only the latest. A node of 0.9.0 gives all.
+    #[prost(bool, tag = "5")]
+    pub only_latest_period: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UsageReport {

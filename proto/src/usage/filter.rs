@@ -12,9 +12,10 @@ use crate::money::read_decimal;
 use crate::v1::usage_filter::Test;
 use crate::v1::{self, UsageKind};
 
-/// The most filters of one call, and the most values of one filter.
+/// The most filters of one call.
 const FILTERS_MAX: usize = 32;
-const VALUES_MAX: usize = 256;
+/// The most values of one filter.
+pub const FILTER_VALUES_MAX: usize = 256;
 
 /// The filter for rows whose column has one of these values.
 pub fn is<V: Into<String>>(column: &str, values: impl IntoIterator<Item = V>) -> v1::UsageFilter {
@@ -61,8 +62,8 @@ impl Condition {
         let field = Field::named("filter", &wire.column)?;
         let wrong = |problem: &str| FieldError::new("filter", format!("on {} {problem}", wire.column));
         let test = Test::try_from(wire.test).map_err(|_| wrong("has a test that is not known here"))?;
-        if wire.values.is_empty() || wire.values.len() > VALUES_MAX {
-            return Err(wrong(&format!("must have 1 to {VALUES_MAX} values")));
+        if wire.values.is_empty() || wire.values.len() > FILTER_VALUES_MAX {
+            return Err(wrong(&format!("must have 1 to {FILTER_VALUES_MAX} values")));
         }
         let value = |text: &String| {
             let value = read_value(&wire.column, field.kind(), text);

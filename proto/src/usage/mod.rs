@@ -21,7 +21,7 @@ pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, adjusted,
 pub use coverage::Coverage;
 pub use details::{CLASSES, GUESSED_PRICE, billed, check_details, cost_of, details, priced, read_details};
 pub(crate) use details::{decode_details, optional_details};
-pub use filter::{Selector, is, parse_filter};
+pub use filter::{FILTER_VALUES_MAX, Selector, is, parse_filter};
 pub use holdfast_ledger::Details;
 pub use json::{UsageRow, put_row_json, row_json};
 pub use lines::{LineSums, SumLine, line_sum, lines_csv};

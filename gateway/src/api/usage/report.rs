@@ -58,7 +58,7 @@ impl Reader {
             selection: Some(selection),
             by: by.map(str::to_owned).collect(),
             zone: parameters.get("zone").unwrap_or("UTC").to_owned(),
-            stale: false,
+            ..Default::default()
         };
         let _permit = self.permit()?;
         let column = request.by.iter().position(|by| !holdfast_proto::usage::is_period(by));

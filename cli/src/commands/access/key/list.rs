@@ -16,23 +16,30 @@ use crate::output::{document, progress};
 use crate::settings::Settings;
 use crate::show::{instant, labels_text, name};
 
-/// Lists the keys page by page.
+/// The usage record is read once for so many keys. They are in memory meanwhile.
+const KEYS_AT_ONCE: usize = 1 << 16;
+
 pub async fn run(settings: &Settings, client: &Client) -> Outcome {
     let titles = ["key", "tenant", "user", "with", "label", "set", "by", "expires", "last used", "note"];
     let mut list = Listing::new(settings.output, "keys", titles);
+    let mut keys = Vec::new();
     let mut after = String::new();
     let bar = progress("keys read");
     loop {
         let page = client.credentials_page(&after).await;
         let page = page.map_err(|error| calls::failure("key list", error))?;
+        bar.inc(page.credentials.len() as u64);
+        keys.extend(page.credentials);
+        after = page.next;
+        if keys.len() < KEYS_AT_ONCE && !after.is_empty() {
+            continue;
+        }
         // The client needs the ledger's time to tell which keys have expired.
         client.ask_ledger_ms().await;
-        bar.inc(page.credentials.len() as u64);
-        let last_uses = client.find_last_uses(&page.credentials).await;
-        for (entry, last_use) in page.credentials.iter().zip(&last_uses) {
-            list.add(|| document(entry, last_use), once_with(|| row(client, entry, last_use)));
+        let last_uses = client.find_last_uses(&keys).await;
+        for (entry, last_use) in keys.drain(..).zip(&last_uses) {
+            list.add(|| document(&entry, last_use), once_with(|| row(client, &entry, last_use)));
         }
-        after = page.next;
         if !bar.suspend(|| list.end_page())? || after.is_empty() {
             bar.finish_and_clear();
             return list.end(Map::new(), "there are no keys\n", "");

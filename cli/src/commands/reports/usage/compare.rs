@@ -213,7 +213,7 @@ async fn read_reports(
         selection.filters.extend(usage::parse_filter(condition));
         let by = BY.map(str::to_owned).into();
         let zone = zone.to_owned();
-        let request = v1::UsageReportRequest { selection: Some(selection), by, zone, stale: false };
+        let request = v1::UsageReportRequest { selection: Some(selection), by, zone, ..Default::default() };
         let bar = super::progress("adding up");
         let report = client.usage_report(request, |done, rows| super::advance(&bar, done, rows)).await;
         reports.push(report.map_err(|error| failure("usage compare", error))?);

@@ -61,7 +61,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
                 selection: Some(selection),
                 by: by.clone(),
                 zone: zone.clone(),
-                stale: false,
+                ..Default::default()
             };
             let bar = super::progress("adding up");
             let report = client.usage_report(request, |done, rows| super::advance(&bar, done, rows)).await;

@@ -98,6 +98,7 @@ pub(super) fn report(
 ) -> Result<Answers<v1::UsageReport>, Failure> {
     let Selection { from_ms, until_ms, selector, tenant } = Selection::new(cx, wire.selection.as_ref())?;
     let grouping = Grouping::new(&wire.by, &wire.zone)?;
+    let only_latest_period = wire.only_latest_period;
     run(cx, tenant, move |cx, reader| {
         let numbers = reader.between(from_ms, until_ms)?;
         let mut coverage = reader.coverage(from_ms, until_ms, cx.now_ms())?;
@@ -107,10 +108,11 @@ pub(super) fn report(
         let rows = numbers.end - numbers.start;
         let last = numbers.end - 1;
         let coverage = Some(coverage);
-        Ok(Report {
-            sums: Lines::new(numbers, selector, grouping),
-            head: v1::UsageReport { rows, last, began_at_ms, coverage, ..Default::default() },
-        })
+        let mut sums = Lines::new(numbers, selector, grouping);
+        if only_latest_period {
+            sums.keep_only_latest_period();
+        }
+        Ok(Report { sums, head: v1::UsageReport { rows, last, began_at_ms, coverage, ..Default::default() } })
     })
 }
 
