@@ -94,7 +94,7 @@ pub struct Call {
     unanswered: bool,
     /// The refusal to report after the id is closed.
     closing: Option<Failure>,
-    /// The reason of the pause before the next attempt.
+    /// The reason of the pause before the latest attempt, or before the next one.
     paused_for: Option<Failure>,
     redirects: u32,
     backoff: Backoff,
@@ -124,10 +124,11 @@ impl Call {
     /// The first step, and the step after each pause.
     pub fn resume(&mut self, now_ms: u64) -> Step {
         self.started_ms.get_or_insert(now_ms);
-        let paused_for = self.paused_for.take();
-        if now_ms >= paused_for.as_ref().map_or(self.deadline_ms, |failure| self.retry_until_ms(failure)) {
+        if now_ms >= self.paused_for.as_ref().map_or(self.deadline_ms, |failure| self.retry_until_ms(failure))
+        {
             let late = || Failure::new(ErrorReason::DroppedLate, "the deadline has passed");
-            return self.give_up(paused_for.unwrap_or_else(late));
+            let last = self.paused_for.take().unwrap_or_else(late);
+            return self.give_up(last);
         }
         match self.closing {
             Some(_) => Step::Close,
@@ -205,6 +206,10 @@ impl Call {
     }
 
     fn try_again(&mut self, now_ms: u64, failure: Failure, random: u64) -> Step {
+        // An attempt that the deadline has cut off may have had only a moment. So the attempt before it tells the cause.
+        let is_cut_off = now_ms >= self.deadline_ms && failure.reason == ErrorReason::Unreachable;
+        let cause = self.paused_for.take().filter(|earlier| is_cut_off && earlier.reason == failure.reason);
+        let failure = cause.unwrap_or(failure);
         let redirected = failure.reason == ErrorReason::NotLeader;
         if redirected && self.redirects < REDIRECTS_AT_ONCE_MAX {
             self.redirects += 1;

@@ -57,6 +57,18 @@ fn attempts_that_may_have_been_done_are_counted() {
 }
 
 #[test]
+fn an_attempt_that_the_deadline_cuts_off_does_not_hide_the_cause() {
+    let cause = Failure::new(ErrorReason::Unreachable, "the endpoints belong to different clusters");
+    for cut_off in [Reply::NotSent(failure(ErrorReason::Unreachable)), lost()] {
+        let mut call = Call::new(Kind::Read, DEADLINE);
+        call.resume(0);
+        assert_matches!(call.on_reply(0, Reply::NotSent(cause.clone()), 0), Step::Pause { .. });
+        assert_matches!(call.resume(DEADLINE - 1), Step::Send { .. });
+        assert_eq!(call.on_reply(DEADLINE, cut_off, 0), Step::End(Verdict::Unavailable(cause.clone())));
+    }
+}
+
+#[test]
 fn a_refusal_of_the_only_attempt_is_final() {
     let refusal = failure(ErrorReason::RejectedSpent);
     let step = last(Kind::Reserve, [Reply::Failed(refusal.clone())]);
