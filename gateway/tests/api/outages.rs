@@ -1,6 +1,6 @@
 //! Settlements over the JSON API while the ledger is away.
 
-use holdfast_client::{Amounts, Request, ReservationId, Unit, v1};
+use holdfast_client::{Amounts, CallError, Request, ReservationId, Unit, v1};
 use holdfast_proto::ledger::command::Report;
 use serde_json::json;
 
@@ -233,36 +233,68 @@ async fn a_refund_includes_the_units_that_were_not_held() {
     world.audit().await;
 }
 
+/// Refunds these amounts of a request, or all of it.
+async fn refund(
+    world: &World,
+    id: ReservationId,
+    booking: ReservationId,
+    amounts: Amounts,
+) -> Result<v1::ReverseResponse, CallError> {
+    let request = v1::ReverseRequest {
+        id: id.to_string(),
+        booking: booking.to_string(),
+        amounts: Some(amounts.into()),
+        actor: "ops".into(),
+        reason: "failed".into(),
+    };
+    world.ledger.reverse(request).await
+}
+
+fn tokens(amount: u64) -> Amounts {
+    Amounts::NONE.with(Unit::Tokens, amount)
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn units_that_a_shard_has_not_held_are_booked_once() {
+async fn what_a_shard_has_not_held_is_booked_once_and_can_be_refunded() {
     let mut world = World::new(&plan(ROUTE, &format!("{POOL}{TOKENS}"))).await;
     let gateway = world.gateway("a", cut_off_soon).await;
     let before = warm(&world, &gateway).await * 10;
     world.cluster.stop(0);
-    let id = eventually("a shard admits it", async || {
-        let id = new_id(&world);
-        (reserve(&gateway, "acme", id, json!({"route": "chat", "amounts": {"requests": 1}, "start": {}}))
-            .await
-            .status
-            == 200)
-            .then_some(id)
-    })
-    .await;
-    for _ in 0..2 {
-        with(200, &post(&gateway, "acme", id, "settle", json!({"used": {"tokens": 500}})).await);
+    let mut ids = Vec::new();
+    for held in [json!({"requests": 1}), json!({"tokens": 10})] {
+        let id = eventually("a shard admits it", async || {
+            let id = new_id(&world);
+            let body = json!({"route": "chat", "amounts": held, "start": {}});
+            (reserve(&gateway, "acme", id, body).await.status == 200).then_some(id)
+        })
+        .await;
+        for _ in 0..2 {
+            with(200, &post(&gateway, "acme", id, "settle", json!({"used": {"tokens": 500}})).await);
+        }
+        ids.push(id);
     }
     world.cluster.start(0);
     eventually("no report waits", async || uses(&gateway, "waiting_reports", 0).await.then_some(())).await;
+    eventually("the shard's usage is booked", async || {
+        let rows = world.ledger.usage_page(v1::ListUsageRequest::default()).await.ok()?.rows;
+        let has_row = rows.iter().any(|row| row.id == ids[1].to_string());
+        (has_row && world.used("acme", "tokens").await == before + 1_000).then_some(())
+    })
+    .await;
+    refund(&world, new_id(&world), ids[0], tokens(500)).await.unwrap();
     assert_eq!(world.used("acme", "tokens").await, before + 500);
-    let request = v1::ReverseRequest {
-        id: new_id(&world).to_string(),
-        booking: id.to_string(),
-        amounts: Some(Amounts::NONE.with(Unit::Tokens, 500).into()),
-        actor: "ops".into(),
-        reason: "failed".into(),
-    };
-    world.ledger.reverse(request).await.unwrap();
-    assert_eq!(world.used("acme", "tokens").await, before);
+
+    let too_much = refund(&world, new_id(&world), ids[1], tokens(501)).await.unwrap_err();
+    assert!(too_much.to_string().contains(" 500 tokens left"), "{too_much}");
+    let id = new_id(&world);
+    for is_new in [true, false] {
+        let refunded = refund(&world, id, ids[1], tokens(495)).await.unwrap();
+        assert_eq!((refunded.changed, refunded.returned), (is_new, Some(tokens(495).into())));
+    }
+    let rest = refund(&world, new_id(&world), ids[1], Amounts::NONE).await.unwrap();
+    assert_eq!(Amounts::try_from(&rest.returned.unwrap()).unwrap().get(Unit::Tokens), Some(5));
+    // What the shard has held stays on the limit.
+    assert_eq!(world.used("acme", "tokens").await, before + 10);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -305,14 +337,7 @@ async fn unheld_units_that_arrive_after_a_refund_or_a_correction_are_not_booked(
 
     for (amounts, booked) in [(Amounts::NONE, 0), (Amounts::NONE.with(Unit::Requests, 1), 500)] {
         let id = settle_without_report().await;
-        let request = v1::ReverseRequest {
-            id: new_id(&world).to_string(),
-            booking: id.to_string(),
-            amounts: Some(amounts.into()),
-            actor: "ops".into(),
-            reason: "failed".into(),
-        };
-        world.ledger.reverse(request).await.unwrap();
+        refund(&world, new_id(&world), id, amounts).await.unwrap();
         for _ in 0..2 {
             with(200, &post(&gateway, "acme", id, "settle", estimate.clone()).await);
         }
@@ -324,35 +349,36 @@ async fn unheld_units_that_arrive_after_a_refund_or_a_correction_are_not_booked(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refund_covers_a_run_that_arrives_after_its_unheld_units() {
     let world = World::new(&plan("", TOKENS)).await;
-    let request = |amounts: Amounts| v1::Request {
-        tenant: "acme".into(),
+    let request = |tenant: &str, amounts: Amounts| v1::Request {
+        tenant: tenant.into(),
         route: "chat".into(),
         amounts: Some(amounts.into()),
         ..Default::default()
     };
-    let tokens = Amounts::NONE.with(Unit::Tokens, 500);
-    for (sequence, refunded, billed) in [(1, Amounts::NONE, None), (2, tokens, Some(70))] {
+    let mut sequence = 0;
+    // All runs of a case have the same id.
+    for (refunded, runs) in [
+        (Amounts::NONE, &[("globex", Some(70)), ("acme", None), ("acme", Some(70))][..]),
+        (tokens(500), &[("acme", Some(70))]),
+    ] {
         let id = new_id(&world);
-        let unheld = Report::new(new_id(&world), (&request(tokens)).try_into().unwrap());
+        let unheld = Report::new(new_id(&world), (&request("acme", tokens(500))).try_into().unwrap());
         world.ledger.report(&Report { key: Report::late_key(id), ..unheld }).await.unwrap();
-        let refund = v1::ReverseRequest {
-            id: new_id(&world).to_string(),
-            booking: id.to_string(),
-            amounts: Some(refunded.into()),
-            actor: "ops".into(),
-            reason: "failed".into(),
-        };
-        world.ledger.reverse(refund).await.unwrap();
+        refund(&world, new_id(&world), id, refunded).await.unwrap();
 
-        let request = Some(request(Amounts::NONE.with(Unit::Micros, 70)));
-        let runs = vec![v1::UsageRun { sequence, id: id.to_string(), request, ..Default::default() }];
-        world.ledger.add_runs(v1::AddRunsRequest { gateway: "a".into(), boot_epoch: 1, runs }).await.unwrap();
-        let rows = world.ledger.usage_page(v1::ListUsageRequest::default()).await.unwrap().rows;
-        let row = rows.iter().find(|row| row.id == id.to_string()).unwrap();
-        assert_eq!(
-            row.used.as_ref().and_then(|used| Amounts::try_from(used).unwrap().get(Unit::Micros)),
-            billed
-        );
+        for (tenant, billed) in runs {
+            sequence += 1;
+            let request = Some(request(tenant, Amounts::NONE.with(Unit::Micros, 70)));
+            let runs = vec![v1::UsageRun { sequence, id: id.to_string(), request, ..Default::default() }];
+            let added = v1::AddRunsRequest { gateway: "a".into(), boot_epoch: 1, runs };
+            world.ledger.add_runs(added).await.unwrap();
+            let rows = world.ledger.usage_page(v1::ListUsageRequest::default()).await.unwrap().rows;
+            let row =
+                rows.iter().filter(|row| row.id == id.to_string()).max_by_key(|row| row.number).unwrap();
+            let used = row.used.as_ref().map(|used| Amounts::try_from(used).unwrap());
+            assert_eq!(used.and_then(|used| used.get(Unit::Micros)), *billed, "run {sequence}");
+        }
     }
+    world.audit().await;
     assert!(world.ledger.verify_usage(|_, _, _| {}).await.unwrap().is_clean());
 }

@@ -12,6 +12,7 @@ use crate::exact::Exact;
 use crate::ids::{GatewayName, ReservationId, ShardId};
 use crate::rules::CORRECTED_RESTS;
 use crate::unit::Amounts;
+use crate::usage::reversal::{Part, ReversedBooking};
 use crate::usage::{AddRuns, Booking, BookingKind, Change, Details, LastRun, Run, Who};
 
 /// The runs of one command that used a shard which has ended.
@@ -58,7 +59,7 @@ impl Book {
                     }
                 }
             }
-            let (billed, details) = if self.is_refunded_before_its_row(run) {
+            let (billed, details) = if self.take_early_refund(run) {
                 (&Amounts::NONE, Details::NONE)
             } else {
                 (used, run.details.clone())
@@ -79,11 +80,25 @@ impl Book {
     }
 
     /// The report of what a run has not held can reach the ledger before the run. A whole refund then finds only that report,
-    /// but is meant for the request. If the run's id has a refund of its own, the id was used again for other work.
-    fn is_refunded_before_its_row(&self, run: &Run) -> bool {
-        self.header.rules_version >= CORRECTED_RESTS
-            && !self.reversals.contains_key(&run.id)
-            && self.is_wholly_refunded(Report::late_id(run.id))
+    /// but is meant for the request. Returns whether it covers this run, which then counts as refunded: a further run with the same
+    /// id is other work.
+    fn take_early_refund(&mut self, run: &Run) -> bool {
+        if self.header.rules_version < CORRECTED_RESTS || self.reversals.contains_key(&run.id) {
+            return false;
+        }
+        let late_id = Report::late_id(run.id);
+        let Some(refunded) = self.reversals.get(&late_id) else { return false };
+        let Some(whole) = refunded.parts.iter().find(|part| part.asked.is_empty()) else { return false };
+        let report = self.require_reservation(late_id);
+        if report.is_ok_and(|(_, report)| report.hold.subject.tenant != run.request.tenant) {
+            return false;
+        }
+        let parts = vec![Part { returned: Amounts::NONE, ..*whole }];
+        let own = ReversedBooking { id: run.id, until_ms: refunded.until_ms, parts };
+        if self.make_room_for_reversal().is_ok() {
+            self.put_reversed_booking(own);
+        }
+        true
     }
 
     fn build_run_booking(&self, run: &Run, gateway: &GatewayName) -> Booking {

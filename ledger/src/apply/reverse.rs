@@ -68,6 +68,13 @@ impl Book {
         }
     }
 
+    /// What is left of a booking before this reversal, also if that is booked already.
+    pub fn find_left_before(&self, reverse: &Reverse) -> Amounts {
+        let parts = self.reversals.get(&reverse.booking.id).map_or(&[][..], |known| &known.parts);
+        let earlier = parts.iter().take_while(|known| known.id != reverse.id);
+        earlier.last().map_or(reverse.booking.cost, |last| last.left)
+    }
+
     /// Whether a refund has asked for all that was left of a booking, and not for certain amounts.
     pub(super) fn is_wholly_refunded(&self, id: ReservationId) -> bool {
         self.reversals.get(&id).is_some_and(|known| known.parts.iter().any(|part| part.asked.is_empty()))

@@ -186,7 +186,7 @@ async fn settle_in_ledger(
     mut details: Details,
 ) -> Result<Response, ErrorAnswer> {
     let owner = call.require_ownership(id).await?;
-    let unheld = Unheld::split_off(id, &owner.reserved, &mut actual, &mut details);
+    let unheld = Unheld::split_off(&owner.reserved, &mut actual, &mut details);
     let client = call.client();
     let settled = match owner.operation {
         Some(operation) => {
@@ -310,7 +310,7 @@ async fn correct(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer
     let mut unheld = None;
     if corrected.as_ref().is_err_and(|error| error.reason() == Some(ErrorReason::Invalid)) {
         let money = used.0.get(Unit::Micros).filter(|_| owner.reserved.get(Unit::Micros).is_some());
-        unheld = Unheld::split_off(id, &owner.reserved, &mut used.0, &mut details);
+        unheld = Unheld::split_off(&owner.reserved, &mut used.0, &mut details);
         used.0.set(Unit::Micros, money);
         corrected = call.ask(client.correct_by_id(id, used.0, &details)).await;
     }

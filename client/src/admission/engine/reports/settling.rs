@@ -153,7 +153,7 @@ impl Reports {
             }
         }
         let mut details = details.clone();
-        let unheld = Unheld::split_off(*id, &receipt.reserved, &mut actual, &mut details);
+        let unheld = Unheld::split_off(&receipt.reserved, &mut actual, &mut details);
         let settle =
             Command::Settle(Settle { estimated: *estimated, details, ..Settle::new(*id, operation, actual) });
         client.submit(settle).await?;

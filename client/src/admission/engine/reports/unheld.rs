@@ -1,35 +1,25 @@
 //! Books what a caller has used of units that its reservation has not held. The ledger refuses them in a settlement, so they
 //! follow it as a report. The key of that report comes from the reservation's id, so all gateways together book it once.
 
-use holdfast_ceiling::Full;
-use holdfast_proto::ledger::command::Report;
-use holdfast_proto::ledger::command::Request;
-
 use super::settling::{Progress, has_usage};
 use super::{LostUsage, Origin, Reports, UsageReport};
 use crate::core::wallet::take_unheld;
 use crate::usage::Details;
-use crate::{Amounts, CallError, ErrorReason, Receipt, ReservationId, Unit};
+use crate::{Amounts, CallError, ErrorReason, Receipt, Unit};
 
 /// The part of a stated usage that needs a report.
 pub struct Unheld {
-    used: Amounts,
-    details: Details,
-    id: ReservationId,
+    pub(crate) used: Amounts,
+    pub(crate) details: Details,
 }
 
 impl Unheld {
     /// Takes these units out of a settlement. The details describe the tokens, and go with them.
-    pub fn split_off(
-        id: ReservationId,
-        held: &Amounts,
-        stated: &mut Amounts,
-        details: &mut Details,
-    ) -> Option<Unheld> {
+    pub fn split_off(held: &Amounts, stated: &mut Amounts, details: &mut Details) -> Option<Unheld> {
         let used = take_unheld(held, stated)?;
         let has_tokens = used.get(Unit::Tokens).is_some();
         let details = if has_tokens { std::mem::replace(details, Details::NONE) } else { Details::NONE };
-        Some(Unheld { used, details, id })
+        Some(Unheld { used, details })
     }
 
     /// An empty report, if a correction says that such a unit was not used. The estimate's report may still wait in a journal.
@@ -37,11 +27,8 @@ impl Unheld {
     pub fn for_unused(corrected: &Receipt, stated: &Amounts) -> Option<Unheld> {
         let is_unused = |unit| stated.get(unit) == Some(0) && corrected.reserved.get(unit).is_none();
         let is_estimate = corrected.extras.as_ref().is_some_and(|extras| extras.estimate.is_some());
-        (is_estimate && [Unit::Tokens, Unit::Micros].into_iter().any(is_unused)).then(|| Unheld {
-            used: Amounts::NONE.with(Unit::Requests, 0),
-            details: Details::NONE,
-            id: corrected.id,
-        })
+        (is_estimate && [Unit::Tokens, Unit::Micros].into_iter().any(is_unused))
+            .then(|| Unheld { used: Amounts::NONE.with(Unit::Requests, 0), details: Details::NONE })
     }
 }
 
@@ -54,7 +41,7 @@ impl Reports {
         &self,
         receipt: &Receipt,
         original: Option<&UsageReport>,
-        Unheld { used, details, .. }: Unheld,
+        Unheld { used, details }: Unheld,
     ) -> Result<bool, CallError> {
         match self.report_for_receipt(receipt, original, used, Origin::CallerOverrun, &details).await {
             Ok(progress) => Ok(!matches!(progress, Progress::Waiting)),
@@ -67,19 +54,5 @@ impl Reports {
                 Ok(true)
             }
         }
-    }
-
-    /// Keeps it on disk until the ledger answers.
-    ///
-    /// # Errors
-    /// Too many reports wait. Nothing was changed.
-    pub async fn enqueue_unheld(
-        &self,
-        request: &Request,
-        Unheld { used, details, id }: Unheld,
-    ) -> Result<(), Full> {
-        let key = Report::late_key(id);
-        let request = request.clone().with_amounts(used);
-        self.enqueue_durably(self.new_report(request, key, Origin::CallerOverrun, details)).await
     }
 }

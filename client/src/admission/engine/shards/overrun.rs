@@ -1,19 +1,21 @@
 //! Reports what a request on a shard has used beyond its hold: its *overrun*.
 //!
 //! The overrun is not booked on the shard, because the ledger charges a shard's usage to global and tenant limits
-//! without knowing who caused it. A report names its subject, so an absurd amount does not exhaust a shared limit.
+//! without knowing who caused it. A report names its subject, so an absurd amount does not exhaust a shared limit. Its key
+//! comes from the request's id, so that a refund of the request finds it.
 
 use holdfast_ceiling::Full;
+use holdfast_proto::ledger::command::Report;
 
 use super::ShardRun;
 use crate::admission::engine::reports::details::strip_tokens_and_prices;
-use crate::admission::engine::reports::{Origin, Reports, UsageReport};
+use crate::admission::engine::reports::{Origin, Reports, Unheld, UsageReport};
 use crate::core::OperationEnd;
 use crate::usage::Details;
 use crate::{Amounts, Unit};
 
 impl ShardRun {
-    /// Reports the overrun later. Returns the rest, with which the run must end.
+    /// Reports the overrun later, together with the units that were not held. Returns the rest, with which the run must end.
     ///
     /// # Errors
     /// Too many reports wait. Nothing was changed.
@@ -21,13 +23,16 @@ impl ShardRun {
         &self,
         reports: &Reports,
         end: OperationEnd,
+        unheld: Option<Unheld>,
         origin: Origin,
         details: &Details,
     ) -> Result<OperationEnd, Full> {
         let (within, over) = split_at_hold(&self.request().amounts_asked(), end);
-        if let Some(over) = over {
+        if let Some(report) = self.new_overrun_report(reports, over, unheld, origin, details) {
             // The overrun must be on disk before the run ends, since after a crash the run counts only with its held amounts.
-            reports.enqueue_durably(self.new_overrun_report(reports, over, origin, details)).await?;
+            reports.enqueue_durably(report).await?;
+        }
+        if let Some(over) = over {
             self.set_aside(&over);
         }
         Ok(within)
@@ -37,27 +42,31 @@ impl ShardRun {
     pub(crate) async fn end_with_overrun(self, reports: &Reports, end: OperationEnd, details: &Details) {
         let origin = Origin::MeasuredOverrun;
         let (within, over) = split_at_hold(&self.request().amounts_asked(), end);
-        if let (Err(full), Some(over)) = (self.split_overrun(reports, end, origin, details).await, over) {
-            reports.note_lost_report(
-                &self.new_overrun_report(reports, over, origin, details),
-                &full.to_string(),
-            );
-            self.set_aside(&over);
+        if let Err(full) = self.split_overrun(reports, end, None, origin, details).await
+            && let Some(report) = self.new_overrun_report(reports, over, None, origin, details)
+        {
+            reports.note_lost_report(&report, &full.to_string());
+            self.set_aside(&report.report.request.amounts);
         }
         self.end(within, details);
     }
 
-    /// The details of this report have no tokens and prices. The run's own row in the usage record already has those of
-    /// the whole request.
+    /// The run's own row in the usage record has the tokens and prices of the whole request, unless they go with `unheld`.
     fn new_overrun_report(
         &self,
         reports: &Reports,
-        amounts: Amounts,
+        over: Option<Amounts>,
+        unheld: Option<Unheld>,
         origin: Origin,
         details: &Details,
-    ) -> UsageReport {
-        let request = self.request().clone().with_amounts(amounts);
-        reports.new_report(request, None, origin, strip_tokens_and_prices(details))
+    ) -> Option<UsageReport> {
+        let parts = over.into_iter().chain(unheld.as_ref().map(|unheld| unheld.used));
+        let request = self.request().clone().with_amounts(parts.reduce(|sum, part| sum.joined(&part))?);
+        let details = unheld
+            .map(|unheld| unheld.details)
+            .filter(|details| !details.is_empty())
+            .unwrap_or_else(|| strip_tokens_and_prices(details));
+        Some(reports.new_report(request, Report::late_key(self.row_id), origin, details))
     }
 }
 

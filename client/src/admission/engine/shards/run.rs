@@ -29,7 +29,7 @@ pub struct ShardRun {
     record: StoredRun,
     stage: RunStage,
     /// The id of its row in the usage record.
-    row_id: ReservationId,
+    pub(super) row_id: ReservationId,
     /// The ledger's time, as far as the gateway knows it.
     started_at_ms: u64,
 }

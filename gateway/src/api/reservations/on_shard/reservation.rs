@@ -206,7 +206,7 @@ impl ShardReservation {
         now_ms: u64,
     ) -> Result<(), CallError> {
         let state = self.state;
-        let unheld = Unheld::split_off(self.id, &self.request.amounts_asked(), &mut reported, &mut details);
+        let unheld = Unheld::split_off(&self.request.amounts_asked(), &mut reported, &mut details);
         let used = used_amounts(&self.request.amounts_asked(), &reported, estimated)
             .map_err(|refusal| convert_run_refusal(refusal, &self.wording))?;
         if state == State::Settled {
@@ -216,15 +216,12 @@ impl ShardReservation {
         let (Some(run), State::Started) = (&self.run, state) else {
             return Err(convert_refusal(Refusal::WrongState { state }));
         };
-        if let Some(unheld) = unheld {
-            let kept = reports.enqueue_unheld(&self.request, unheld).await;
-            kept.map_err(|full| CallError::Unavailable(full.into()))?;
-        }
         // Usage beyond the reserved amounts (the *overrun*) goes to the ledger as a separate report.
         let within = run
             .split_overrun(
                 reports,
                 OperationEnd { actual: reported, estimated },
+                unheld,
                 Origin::CallerOverrun,
                 &details,
             )

@@ -1,7 +1,7 @@
 //! Refunds booked usage, which the API calls a *reversal*. The leader reads the booking's rows from the usage record
 //! and proposes the command. The response also lists what the refund does not undo, such as a freeze.
 //!
-//! A request has a second booking if it used units that it had not held. Each booking gets its own command.
+//! A request has a second booking if it used units that it had not held, or more than it held on a shard. Each booking gets its own command.
 
 use std::sync::Arc;
 
@@ -49,11 +49,14 @@ pub(super) async fn propose(
     let mut response = v1::ReverseResponse::default();
     for attempts_left in (0..ATTEMPTS_MAX).rev() {
         let bookings = read_bookings(cx, request.get_ref(), id).await?;
+        let left = cx.replica().read(|book| {
+            bookings.iter().fold(Amounts::NONE, |sum, one| sum.joined(&book.find_left_before(&one.reverse)))
+        });
         match propose_each(cx, bookings, at, &mut response).await? {
             None => break,
             // A booking has changed meanwhile, so read the rows again.
             Some((Refusal::Reversal(Obstacle::Changed), _)) if attempts_left > 0 => {}
-            Some((Refusal::Reversal(Obstacle::Left(left)), revision)) if !left.is_empty() => {
+            Some((Refusal::Reversal(Obstacle::Left(_)), revision)) if !left.is_empty() => {
                 let left = amounts_in_words(&left, response.currency.as_deref());
                 let message = format!("the booking has only {left} left");
                 return Err(Failure::new(ErrorReason::Conflict, message).at_revision(revision));
@@ -113,13 +116,16 @@ async fn read_bookings(
     Ok(bookings)
 }
 
-/// Gives each unit of a refund to the booking that has it. If the ledger would refuse one booking, only that one is proposed,
-/// so that the refusal changes nothing.
+/// Takes a refund from the late booking first, because only that one lowers the limits after a request on a shard. If the ledger
+/// would refuse one booking, only that one is proposed, so that the refusal changes nothing.
 fn divide_refund(book: &Book, own: &mut Booking, late: &mut Booking) {
     let asked = own.reverse.amounts;
-    for unit in Unit::ALL {
-        let other = if late.reverse.booking.cost.get(unit).is_some() { &mut *own } else { &mut *late };
-        other.reverse.amounts.set(unit, None);
+    let late_left = book.find_left_before(&late.reverse);
+    for (unit, amount) in asked.iter() {
+        let late_share = amount.min(late_left.get(unit).unwrap_or(0));
+        late.reverse.amounts.set(unit, (late_share > 0).then_some(late_share));
+        // The ledger refuses an amount of 0.
+        own.reverse.amounts.set(unit, (late_share < amount || amount == 0).then_some(amount - late_share));
     }
     let refusals = [&own, &late].map(|booking| book.find_reversal_refusal(&booking.reverse));
     let has_nothing_left = Some(Refusal::Reversal(Obstacle::Left(Amounts::NONE)));
