@@ -275,6 +275,9 @@ pub(crate) const DEGRADED_REFUSALS: u32 = 17;
 /// The option `makes_keys` of a key, and the command `SetChildKey`.
 pub const CHILD_KEYS: u32 = 17;
 
+/// Nodes store new rows of the usage record in columns.
+pub const ROWS_IN_COLUMNS: u32 = 17;
+
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: USAGE_RECORD, what: Cow::Borrowed("the usage record") };
 

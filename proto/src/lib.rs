@@ -30,6 +30,7 @@ pub mod csv;
 pub mod failure;
 pub mod fast;
 pub mod field;
+pub mod field_writer;
 pub mod figures;
 pub mod json;
 pub mod limits;

@@ -1,4 +1,4 @@
-//! Writes and reads single fields, for messages that are too frequent for the generated code.
+//! Reads single fields, for messages that are too frequent for the generated code. A `FieldWriter` writes them.
 //!
 //! The format is protobuf's wire format. Each field begins with a *key*: the field number shifted left by 3 bits, plus
 //! the wire type. Keys and lengths are varints, which take one byte for values below 0x80.
@@ -12,53 +12,16 @@ use prost::{DecodeError, Message};
 
 use crate::convert::amount_list;
 use crate::field::{FieldError, name};
-use crate::varint::{push_field, push_varint, take_varint};
+use crate::field_writer::FieldWriter;
+use crate::varint::take_varint;
 use crate::words::word;
-
-const fn key(field: u32, wire_type: WireType) -> u32 {
-    field << 3 | wire_type as u32
-}
 
 /// Writes a number. Leaves out 0, as proto3 does.
 #[inline]
-pub(crate) fn put_number(out: &mut Vec<u8>, field: u32, value: u64) {
+pub(crate) fn put_number(out: &mut impl FieldWriter, field: u32, value: u64) {
     if value != 0 {
-        put_optional_number(out, field, value);
+        out.put_varint(field, value);
     }
-}
-
-/// Writes the number of an `optional` field, also if it is 0.
-#[inline]
-pub(crate) fn put_optional_number(out: &mut Vec<u8>, field: u32, value: u64) {
-    push_field(out, key(field, WireType::Varint), value);
-}
-
-#[inline]
-pub(crate) fn put_bytes(out: &mut Vec<u8>, field: u32, bytes: &[u8]) {
-    push_field(out, key(field, WireType::LengthDelimited), bytes.len() as u64);
-    out.extend_from_slice(bytes);
-}
-
-/// Writes a message whose length is known only after it was written.
-pub(crate) fn put_message(out: &mut Vec<u8>, field: u32, write: impl FnOnce(&mut Vec<u8>)) {
-    // Most messages are shorter than 128 bytes. Then their length takes one byte.
-    push_field(out, key(field, WireType::LengthDelimited), 0);
-    let start = out.len() - 1;
-    write(out);
-    let len = out.len() - start - 1;
-    if len < 0x80 {
-        out[start] = len as u8;
-    } else {
-        // The length needs more bytes. Append them, then rotate them in front of the message's body.
-        out[start] = len as u8 | 0x80;
-        push_varint(out, len as u64 >> 7);
-        out[start + 1..].rotate_left(len);
-    }
-}
-
-/// Writes amounts, also if there are none.
-pub(crate) fn put_amounts(out: &mut Vec<u8>, field: u32, amounts: &Amounts) {
-    put_message(out, field, |out| amount_list::put(out, amounts));
 }
 
 /// The bytes are not a protobuf message.

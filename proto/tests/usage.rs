@@ -8,7 +8,7 @@ use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_ledger::usage::{Change, Content, Row, RowLeg};
 use holdfast_ledger::{Amounts, Command, Unit};
 use holdfast_proto::log::{decode_entry, encode_entry};
-use holdfast_proto::usage::{self, COLUMNS, RowContext, RowSummary, SUMS, Selector, Value};
+use holdfast_proto::usage::{self, RowContext, Selector};
 use holdfast_proto::v1;
 use prost::Message;
 use rand::{RngExt, SeedableRng};
@@ -148,10 +148,9 @@ fn filters_are_read_as_people_write_them() {
     }
 }
 
-/// Reports use the summary, and lists and exports use the columns.
 #[test]
-fn a_stored_row_is_a_message_and_its_summary_agrees_with_its_columns() {
-    let (mut random, mut other, mut key) = (Random::new(4), ChaCha8Rng::seed_from_u64(4), Vec::new());
+fn a_stored_row_is_a_message() {
+    let (mut random, mut other) = (Random::new(4), ChaCha8Rng::seed_from_u64(4));
     for number in 1..1_000 {
         let receipt = Arc::new(random.receipt());
         let change = Change { used: random.amounts(), returned: random.amounts() };
@@ -181,18 +180,6 @@ fn a_stored_row_is_a_message_and_its_summary_agrees_with_its_columns() {
             usage::read_row(&stored, number, false).unwrap(),
             v1::UsageRow { receipt: None, ..whole.clone() }
         );
-        let sums = RowSummary::of(&stored, &mut key).unwrap().sums;
-        let of_key = usage::read_row(&key, 0, true).unwrap();
-        for column in COLUMNS {
-            assert!(!column.groups || column.value(&of_key) == column.value(&whole), "{column:?}");
-            if let Some(index) = SUMS.iter().position(|sum| *sum == column.name.replace("cost", "micros")) {
-                assert_eq!(
-                    sums[index],
-                    if let Value::Number(number) = column.value(&whole) { number } else { 0 },
-                    "{column:?}"
-                );
-            }
-        }
     }
 }
 

@@ -197,7 +197,7 @@ fn without_them_the_earlier_rows_are_gone() {
 fn a_damaged_file_is_refused_and_changes_nothing() {
     let lost = Lost::with_backup(&[]);
     let (node_file, whole) = (NodeFile::new(lost.folder.path(), 1), std::fs::read(&lost.backup).unwrap());
-    let last_block = whole.windows(4).rposition(|bytes| bytes == b"HFU\x01").unwrap();
+    let last_block = whole.windows(4).rposition(|bytes| bytes == b"HFU\x02").unwrap();
     let mut flipped = whole.clone();
     *flipped.last_mut().unwrap() ^= 1;
     for (bytes, why) in [

@@ -57,7 +57,7 @@ fn a_lower_maximum_frees_a_full_disk_at_the_start() {
     let mut appender = Appender::new(open(), SegmentBounds { bytes: 1, age_ms: u64::MAX });
     for number in 1..100 {
         let mut block = Block::at(number);
-        block.push(number, |out| out.extend((0..4_000).flat_map(|_| rand::random::<[u8; 8]>())));
+        block.push_message(number, |out| out.extend((0..4_000).flat_map(|_| rand::random::<[u8; 8]>())));
         appender.append(&block).unwrap();
     }
     let (full, lower, before) =

@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use holdfast_node::storage::Disk;
-use holdfast_node::usage::{Reader, RowsError, Verifier};
-use holdfast_proto::usage::read_row;
+use holdfast_node::usage::{Reader, RowsError, Scan, Verifier};
+use holdfast_proto::usage::{FieldSet, read_row};
 
 use super::faults::Damage;
 use super::liveness::CATCHES_UP_WITHIN;
@@ -55,13 +55,15 @@ impl World {
         let read = || -> Result<Vec<String>, RowsError> {
             let mut verifier = Verifier::new(book, 1, 0..0);
             while verifier.step(&mut reader)? {}
-            for number in 1..=record.last {
-                let block = match reader.block(number) {
-                    Err(RowsError::Lacks(_) | RowsError::Gone(_)) => continue,
-                    block => block?,
-                };
-                for (number, bytes) in block.rows(number..number + 1) {
+            let mut scan = Scan::of_all(1..record.last + 1);
+            while !scan.numbers.is_empty() {
+                let step = reader.step(&mut scan, FieldSet::ALL, |number, bytes| {
                     record.rows.push(RowFacts::of(read_row(bytes, number, true)?));
+                    Ok(true)
+                });
+                match step {
+                    Err(RowsError::Lacks(_) | RowsError::Gone(_)) => scan.numbers.start += 1,
+                    step => drop(step?),
                 }
             }
             Ok(verifier.finish().0.problems)

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_node::storage::usage::UsageIndex;
-use holdfast_node::usage::{Grouping, Indexer, Lines, Needle, Reader, Scan};
-use holdfast_proto::usage::{Selector, is};
+use holdfast_node::usage::{Grouping, Indexer, Lines, Reader, Scan};
+use holdfast_proto::usage::{FieldSet, Selector, is};
 use month::{DAY_MS, Error, START_MS};
 
 fn median(mut run: impl FnMut() -> Result<(), Error>) -> Result<Duration, Error> {
@@ -68,8 +68,8 @@ fn main() -> Result<(), Error> {
     let selector = Selector::new(&[is("provider_id", ["req_unknown"])])?;
     let time = median(|| {
         let mut reader = Reader::new(&record, Some(&index));
-        let mut scan = Scan::of(reader.kept.clone(), Needle::of(&selector));
-        while reader.step(&mut scan, |_, _| Ok(true))? {}
+        let mut scan = Scan::of(reader.kept.clone(), &selector);
+        while reader.step(&mut scan, FieldSet::BRIEF, |_, _| Ok(true))? {}
         Ok(())
     })?;
     println!("search for a provider's id: {time:.2?}");

@@ -69,7 +69,8 @@ pub fn month(dir: &Path, requests: u64, users: u64) -> Result<(Replica, Arc<Usag
     for number in 0..requests {
         let at_ms = START_MS + number * 30 * DAY_MS / requests;
         apply(at_ms, &[], &request(&plan, &mut random, at_ms, users)?)?;
-        if number % 4_096 == 4_095 {
+        // A node ends its block at each snapshot, and when few rows come.
+        if (number + 1) % (requests / 20).clamp(1, 100_000) == 0 {
             record.sync()?;
         }
     }

@@ -95,7 +95,7 @@ impl RowFiles {
             for file in files.iter().filter(|file| overlap(file, range)) {
                 self.read_file(&self.name(file), |block| {
                     found.push(block.numbers());
-                    if overlap(&block.numbers(), range) { take(&block.part(range.clone())) } else { Ok(()) }
+                    if overlap(&block.numbers(), range) { take(&block.part(range.clone())?) } else { Ok(()) }
                 })?;
             }
             lacking.extend(without(range.clone(), found));

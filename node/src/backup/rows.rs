@@ -27,7 +27,7 @@ impl Piece {
     pub(super) fn take(record: &UsageRecord, left: &mut Numbers) -> io::Result<Option<Piece>> {
         while !left.is_empty() {
             let piece = match (record.block(left.start)?, record.kept().start) {
-                (Some(block), _) => Piece::Rows(block.part(left.clone())),
+                (Some(block), _) => Piece::Rows(block.part(left.clone())?),
                 // Retention has removed them meanwhile.
                 (None, first) if left.start < first => Piece::Gap(left.start..first.min(left.end)),
                 (None, _) => {

@@ -391,13 +391,16 @@ pub(crate) const TWIN_SUBJECTS_MAX: usize = 1_024;
 /// Most names with the same letters that one search for twins checks. A matching row is compared with each of them.
 pub(crate) const TWIN_SPELLINGS_MAX: usize = 32;
 
-/// A block of the usage record is written when its rows have this many bytes, or at this age.
-pub const USAGE_BLOCK_BYTES: usize = 256 << 10;
+/// A block of the usage record is written when its rows have this many bytes, or at this age. That is a few thousand rows: in smaller
+/// blocks, the dictionaries of the columns repeat too much.
+pub const USAGE_BLOCK_BYTES: usize = 2 << 20;
+/// The same for a block of messages, which every reader must decompress whole.
+pub const USAGE_MESSAGE_BLOCK_BYTES: usize = 256 << 10;
 /// See [`USAGE_BLOCK_BYTES`].
 pub const USAGE_BLOCK_AGE_MS: u64 = 600_000;
 
-/// Apply waits while this many blocks wait for the disk.
-pub const USAGE_BLOCKS_WAITING_MAX: usize = 64;
+/// Apply waits while blocks with this many bytes wait for the disk.
+pub const USAGE_WAITING_BYTES_MAX: usize = 16 << 20;
 
 /// A segment of the usage record is closed at this size or age, or earlier if little is kept.
 pub const USAGE_SEGMENT_BYTES: u64 = 64 << 20;
@@ -410,8 +413,12 @@ pub const USAGE_BYTES_ON_UNKNOWN_DISK: u64 = 16 << 30;
 /// The pause of the record's background work. Each time, one block is checked for damage.
 pub const USAGE_KEEPER_POLL: Duration = Duration::from_secs(1);
 
-/// The bytes of rows, without compression, after which a member ends its answer to another one.
-pub const USAGE_COPY_BYTES: usize = 2 << 20;
+/// The bytes of stored blocks after which a member ends its answer to another one.
+pub const USAGE_COPY_BYTES: usize = 768 << 10;
+const _: () = assert!(
+    USAGE_COPY_BYTES + crate::storage::limits::USAGE_BLOCK_BYTES_MAX
+        < holdfast_proto::limits::MESSAGE_BYTES_MAX
+);
 /// How long a member waits for that answer.
 pub const USAGE_COPY_TIMEOUT: Duration = Duration::from_secs(5);
 

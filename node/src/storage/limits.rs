@@ -71,8 +71,9 @@ const _: () = assert!(
     HISTORY_PAGE_BYTES_MAX + HISTORY_PAGE_RECORDS_MAX * 64 < holdfast_proto::limits::MESSAGE_BYTES_MAX
 );
 
-/// Largest block of the usage record, with or without compression. Blocks that the node writes are much smaller.
-pub const USAGE_BLOCK_BYTES_MAX: usize = 2 << 20;
+/// Largest block of the usage record, with or without compression. It leaves 1 MiB for the last row of a full block, and still
+/// fits into a message to another member.
+pub const USAGE_BLOCK_BYTES_MAX: usize = 3 << 20;
 
 /// Largest value of that index without compression.
 pub const USAGE_INDEX_VALUE_BYTES_MAX: usize = 1 << 30;

@@ -132,9 +132,8 @@ impl<R: AsyncRuntime> RowRepair<R> {
             let append = move || {
                 record.segments.note_lost_before(lost_before)?;
                 let mut next_row = wanted.start;
-                for block in
-                    blocks.into_iter().map_while(Block::decode).map(|block| block.part(wanted.clone()))
-                {
+                for block in blocks.into_iter().map_while(Block::decode) {
+                    let block = block.part(wanted.clone())?;
                     let Numbers { start, end } = block.numbers();
                     if appender.append(&block)? {
                         record.copied.fetch_add(end - start, Ordering::Relaxed);

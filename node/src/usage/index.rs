@@ -6,14 +6,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use holdfast_proto::usage::{REVERSAL, RowSummary, Selector, kind_name};
+use hashbrown::HashSet;
+use holdfast_proto::usage::{COLUMNS, FieldSet, REVERSAL, Selector, detail, field, kind_name};
 use holdfast_proto::v1::UsageKind;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::UsageRecord;
+use super::block_sums::{BlockSums, KeySums};
 use super::sums::{OpenSums, StoredSums};
 use crate::limits::{USAGE_DAY_KEYS_MAX, USAGE_HOUR_KEYS_MAX, USAGE_HOUR_ROWS_MAX};
-use crate::storage::usage::{Block, Numbers, Tree, UsageIndex};
+use crate::storage::usage::{Block, Numbers, Tree, UsageIndex, View};
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -22,16 +24,59 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 const FILTER_BYTES_PER_VALUE: usize = 2;
 const FILTER_PROBES: u64 = 8;
 
-/// The columns whose values go into Bloom filters, each with the tree that stores its filter. A column's position in
-/// this list is the seed of its hashes.
-const FILTERED: [(&str, Tree); 6] = [
-    ("id", Tree::Ids),
-    ("provider_id", Tree::Ids),
-    ("trace_id", Tree::Ids),
-    ("tenant", Tree::Names),
-    ("user", Tree::Names),
-    ("kind", Tree::Names),
+/// A column whose values go into Bloom filters. Its number is the seed of their hashes.
+#[derive(Clone, Copy)]
+enum Filtered {
+    Id = 0,
+    ProviderId = 1,
+    TraceId = 2,
+    Tenant = 3,
+    User = 4,
+    Kind = 5,
+}
+
+impl Filtered {
+    fn hash(self, value: &[u8]) -> u64 {
+        xxh3_64_with_seed(value, self as u64)
+    }
+}
+
+/// Each with its name, and the tree that stores its filter.
+const FILTERED: [(Filtered, &str, Tree); 6] = [
+    (Filtered::Id, "id", Tree::Ids),
+    (Filtered::ProviderId, "provider_id", Tree::Ids),
+    (Filtered::TraceId, "trace_id", Tree::Ids),
+    (Filtered::Tenant, "tenant", Tree::Names),
+    (Filtered::User, "user", Tree::Names),
+    (Filtered::Kind, "kind", Tree::Names),
 ];
+
+const ID_FIELDS: FieldSet =
+    FieldSet::of(&[field::ID]).and(FieldSet::of_details(&[detail::PROVIDER_ID, detail::TRACE_ID]));
+
+/// The hashes of all ids in a view of `ID_FIELDS`.
+fn hash_ids(ids: &View, numbers: Numbers) -> Vec<u64> {
+    let mut hashes = Vec::new();
+    for number in numbers {
+        ids.visit_texts(number, |cell, id| match cell.field() {
+            field::ID => hashes.push(Filtered::Id.hash(id)),
+            detail::PROVIDER_ID => hashes.push(Filtered::ProviderId.hash(id)),
+            detail::TRACE_ID => hashes.push(Filtered::TraceId.hash(id)),
+            _ => {}
+        });
+    }
+    hashes
+}
+
+/// Adds the hashes of the names that some rows have in common.
+fn hash_names(keys: &View, rows: &KeySums, hashes: &mut HashSet<u64>) {
+    let [tenant, user] = [field::TENANT, field::USER].map(|field| keys.text(keys.value(rows.first, field)));
+    let kind = kind_name(rows.kind).as_bytes();
+    hashes.extend([Filtered::Tenant.hash(tenant), Filtered::User.hash(user), Filtered::Kind.hash(kind)]);
+    if rows.kind == UsageKind::Statement {
+        hashes.insert(hash_statement(tenant, user));
+    }
+}
 
 /// The bits that stand for a hash in a filter of `bytes` bytes, each as a byte index and a mask.
 fn bits(hash: u64, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
@@ -65,7 +110,7 @@ pub struct Needle {
 impl Needle {
     /// One needle for each indexed column that the selector restricts to certain values.
     pub fn of(selector: &Selector) -> Vec<Needle> {
-        let needle = |(seed, (column, tree)): (u64, (&str, Tree))| {
+        let needle = |(filtered, column, tree): (Filtered, &str, Tree)| {
             let hashes = selector
                 .demands(column)?
                 .iter()
@@ -77,11 +122,11 @@ impl Needle {
                         *text
                     }
                 })
-                .map(|text| xxh3_64_with_seed(text.as_bytes(), seed))
+                .map(|text| filtered.hash(text.as_bytes()))
                 .collect();
             Some(Needle { tree, hashes })
         };
-        (0..).zip(FILTERED).filter_map(needle).collect()
+        FILTERED.into_iter().filter_map(needle).collect()
     }
 
     /// The statements of a tenant and of one of its users. Empty text stands for none.
@@ -196,52 +241,48 @@ impl Indexer {
         has_copies
     }
 
+    /// If the block is malformed, nothing is indexed. Readers get the error when they read its rows themselves.
     fn index_block(&mut self, block: &Block, numbers: Numbers) {
-        let mut key = Vec::new();
-        let mut names = Vec::new();
-        let mut ids = Vec::new();
         self.next = numbers.end;
-        for (number, bytes) in block.rows(numbers.clone()) {
-            // Readers get the error when they read the rows themselves.
-            let Ok(row) = RowSummary::of(bytes, &mut key) else { return };
-            self.add_to_hour(number, &row, &key);
-
-            // Collect the hashes for the Bloom filters of the block.
-            let kind = UsageKind::try_from(row.kind).unwrap_or_default();
-            // The values must be in the order of `FILTERED`.
-            let values = row.ids.into_iter().chain([row.tenant, row.user, kind_name(kind).as_bytes()]);
-            for ((seed, value), (_, tree)) in (0..).zip(values).zip(FILTERED) {
-                if !value.is_empty() {
-                    let hashes = if tree == Tree::Ids { &mut ids } else { &mut names };
-                    hashes.push(xxh3_64_with_seed(value, seed));
+        let key_fields = COLUMNS.iter().filter(|column| column.groups).map(|column| column.fields).collect();
+        let (Ok(mut rows), Ok(ids)) = (BlockSums::new(block, key_fields), block.view(ID_FIELDS)) else {
+            return;
+        };
+        let mut names = HashSet::new();
+        let mut key = Vec::new();
+        let listed = Vec::from_iter(numbers.clone());
+        let mut left = listed.as_slice();
+        while !left.is_empty() {
+            let (of_hour, later) = left.split_at(rows.count_in_first_span(left, HOUR_MS));
+            let (first, last) = (of_hour[0], of_hour[of_hour.len() - 1]);
+            self.extend_hour(first..last + 1, (rows.time_of(first), rows.time_of(last)));
+            for group in rows.add_up(of_hour) {
+                hash_names(&rows.keys, &group, &mut names);
+                if group.is_summed() {
+                    self.hour.add(rows.keys.encode_row(group.first, &mut key), &group.sums);
                 }
             }
-            names.extend((kind == UsageKind::Statement).then(|| hash_statement(row.tenant, row.user)));
+            left = later;
         }
-        names.sort_unstable();
-        names.dedup();
-        self.index.put(Tree::Names, &numbers, &build_bloom_filter(&names));
-        self.index.put(Tree::Ids, &numbers, &build_bloom_filter(&ids));
+        self.index.put(Tree::Names, &numbers, &build_bloom_filter(&Vec::from_iter(names)));
+        self.index.put(Tree::Ids, &numbers, &build_bloom_filter(&hash_ids(&ids, numbers.clone())));
     }
 
-    /// Adds a row to the hourly sums, in the group `key`.
-    fn add_to_hour(&mut self, number: u64, row: &RowSummary<'_>, key: &[u8]) {
+    /// Lets the hourly sums cover these rows, which are of one hour.
+    fn extend_hour(&mut self, more: Numbers, times: (u64, u64)) {
         let OpenSums { numbers, times: (began_ms, _), .. } = &self.hour;
         let is_full = self.hour.key_count() >= USAGE_HOUR_KEYS_MAX
             || numbers.end - numbers.start >= USAGE_HOUR_ROWS_MAX;
-        // One entry of hourly sums covers consecutive rows of one hour, and has a limited size. If this row does
+        // One entry of hourly sums covers consecutive rows of one hour, and has a limited size. If these rows do
         // not fit, store the entry and begin a new one.
-        if is_full || numbers.end != number || began_ms / HOUR_MS != row.at_ms / HOUR_MS {
-            let is_new_day = began_ms / DAY_MS != row.at_ms / DAY_MS;
+        if is_full || numbers.end != more.start || began_ms / HOUR_MS != times.0 / HOUR_MS {
+            let is_new_day = began_ms / DAY_MS != times.0 / DAY_MS;
             self.hour.store(&self.index, Tree::Hours);
             if is_new_day {
-                self.add_up_days(number, row.at_ms / DAY_MS);
+                self.add_up_days(more.start, times.0 / DAY_MS);
             }
         }
-        self.hour.extend(number..number + 1, (row.at_ms, row.at_ms));
-        if row.is_summed() {
-            self.hour.add(key, &row.sums);
-        }
+        self.hour.extend(more, times);
     }
 
     /// Merges the hourly sums before the row `end` into daily sums, but only for days before `today`. Days are counted

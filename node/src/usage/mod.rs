@@ -9,17 +9,20 @@
 //! - A reader gets all rows that it asks for, or an error. Only gaps that an admin has accepted are passed.
 //! - No reader holds a lock that apply needs while it reads a file.
 
+mod block_sums;
 mod index;
 mod read;
 mod record;
 mod report;
+mod scan;
 mod sums;
 mod upkeep;
 mod verify;
 
 pub use index::{Indexer, Needle};
-pub use read::{Reader, RowsError, Scan};
+pub use read::{Reader, RowStamp, RowsError};
 pub use record::{Retention, UsageRecord};
 pub use report::{Grouping, Lines};
+pub use scan::Scan;
 pub(crate) use upkeep::blocks_to_copy;
 pub use verify::Verifier;

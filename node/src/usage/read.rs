@@ -1,14 +1,14 @@
-//! Reads rows of the usage record: by number, by time, or in a scan over one block of rows after the other.
+//! Reads rows of the usage record: by number, or by time.
 //!
 //! Rows are *removed* when their retention ends, and *missing* if this member should have them but does not.
 
 use std::io;
 
-use holdfast_proto::usage::read_row;
+use holdfast_proto::usage::{FieldSet, field};
 use holdfast_proto::{FieldError, v1};
 
-use super::{Needle, UsageRecord};
-use crate::storage::usage::{Block, Numbers, UsageIndex};
+use super::UsageRecord;
+use crate::storage::usage::{Block, Numbers, UsageIndex, View};
 
 /// Why rows cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -41,25 +41,39 @@ pub struct Reader<'a> {
     pub(crate) accepted: Vec<Numbers>,
     /// The block that was read last.
     block: Block,
+    /// The stamps of its rows, if one was read.
+    stamps: Option<View>,
 }
 
-/// Which rows [`Reader::step`] has still to read.
-#[derive(Debug)]
-pub struct Scan {
-    /// The rows that are left.
-    pub numbers: Numbers,
-    /// Whether to begin at their end.
-    pub newest_first: bool,
-    /// The values that the scan looks for. A block may be skipped if the index shows that it fails to match one of
-    /// these needles.
-    pub needles: Vec<Needle>,
+/// Where a row stands in the record.
+#[derive(Clone, Copy, Debug)]
+pub struct RowStamp {
+    /// Its number.
+    pub number: u64,
+    /// The id of the record that it was written to.
+    pub record: u64,
+    /// The book's revision.
+    pub revision: u64,
+    /// When it was booked, ms.
+    pub at_ms: u64,
+    /// The configuration version, if the row has one.
+    pub generation: u64,
 }
+
+const STAMP_FIELDS: [u32; 4] = [field::RECORD, field::REVISION, field::AT_MS, field::GENERATION];
 
 impl<'a> Reader<'a> {
     /// Without an index, it gives the same answers more slowly.
     pub fn new(record: &'a UsageRecord, index: Option<&'a UsageIndex>) -> Reader<'a> {
         index.inspect(|index| index.note_read());
-        Reader { kept: record.kept(), record, index, accepted: Vec::new(), block: Block::default() }
+        Reader {
+            kept: record.kept(),
+            record,
+            index,
+            accepted: Vec::new(),
+            block: Block::default(),
+            stamps: None,
+        }
     }
 
     /// The block with a row.
@@ -67,6 +81,7 @@ impl<'a> Reader<'a> {
         if !self.block.numbers().contains(&number) {
             let found = self.record.block(number)?;
             let first_kept = self.record.kept().start;
+            self.stamps = None;
             self.block = match found {
                 _ if number < first_kept => return Err(RowsError::Gone(first_kept)),
                 Some(block) => block,
@@ -83,14 +98,19 @@ impl<'a> Reader<'a> {
         Ok(&self.block)
     }
 
-    /// Reads a row, without its amounts per account (legs) and its receipt.
-    pub fn row(&mut self, number: u64) -> Result<v1::UsageRow, RowsError> {
-        let bytes = self.block(number)?.rows(number..number + 1).next().map_or(&[][..], |(_, bytes)| bytes);
-        Ok(read_row(bytes, number, false)?)
+    /// Reads the stamp of a row.
+    pub fn row(&mut self, number: u64) -> Result<RowStamp, RowsError> {
+        self.block(number)?;
+        let stamps = match &mut self.stamps {
+            Some(stamps) => stamps,
+            none => none.insert(self.block.view(FieldSet::of(&STAMP_FIELDS))?),
+        };
+        let [record, revision, at_ms, generation] = STAMP_FIELDS.map(|field| stamps.value(number, field));
+        Ok(RowStamp { number, record, revision, at_ms, generation })
     }
 
     /// The first row from a number on that this member has.
-    pub fn first_from(&mut self, mut number: u64) -> Result<Option<v1::UsageRow>, RowsError> {
+    pub fn first_from(&mut self, mut number: u64) -> Result<Option<RowStamp>, RowsError> {
         while number < self.kept.end {
             number = match self.row(number) {
                 Err(RowsError::Lacks(missing)) => missing.end,
@@ -103,15 +123,11 @@ impl<'a> Reader<'a> {
 
     /// A binary search for the first row that may pass a test. If a row passes the test, all later rows must pass it
     /// too. The row with the returned number may be missing.
-    pub fn search(&mut self, passes: impl Fn(&v1::UsageRow) -> bool) -> Result<u64, RowsError> {
+    pub fn search(&mut self, passes: impl Fn(&RowStamp) -> bool) -> Result<u64, RowsError> {
         self.search_in(self.kept.clone(), passes)
     }
 
-    fn search_in(
-        &mut self,
-        numbers: Numbers,
-        passes: impl Fn(&v1::UsageRow) -> bool,
-    ) -> Result<u64, RowsError> {
+    fn search_in(&mut self, numbers: Numbers, passes: impl Fn(&RowStamp) -> bool) -> Result<u64, RowsError> {
         let Numbers { start: mut low, end: mut high } = numbers;
         while low < high {
             let middle = low + (high - low) / 2;
@@ -137,7 +153,7 @@ impl<'a> Reader<'a> {
         }
         // Search the rows of that block first, and the later rows only if none of them is late enough.
         let block_end = self.block(low).map_or(low, |block| block.numbers().end).min(self.kept.end);
-        let passes = |row: &v1::UsageRow| row.at_ms >= at_ms;
+        let passes = |row: &RowStamp| row.at_ms >= at_ms;
         match self.search_in(low..block_end, passes)? {
             found if found < block_end => Ok(found),
             found => self.search_in(found..self.kept.end, passes),
@@ -208,54 +224,5 @@ impl<'a> Reader<'a> {
         let later = if until_ms == 0 { self.kept.end } else { self.search_time(until_ms)? };
         let end = self.first_from(later)?.map_or(self.kept.end, |row| row.number);
         Ok(start..end.max(start))
-    }
-
-    /// Passes the rows of one block to `visit`, or skips a block. Stops after a row for which `visit` returns false. Returns whether
-    /// to go on.
-    pub fn step(
-        &mut self,
-        scan: &mut Scan,
-        mut visit: impl FnMut(u64, &[u8]) -> Result<bool, RowsError>,
-    ) -> Result<bool, RowsError> {
-        if scan.numbers.is_empty() {
-            return Ok(false);
-        }
-        let next = if scan.newest_first { scan.numbers.end - 1 } else { scan.numbers.start };
-        let skipped = self
-            .index
-            .and_then(|index| scan.needles.iter().find_map(|needle| needle.find_skippable_rows(index, next)));
-        if let Some(skipped) = skipped {
-            scan.advance_past(skipped);
-            return Ok(true);
-        }
-        if let Some(accepted) = self.accepted.iter().find(|gap| gap.contains(&next)).cloned()
-            && let Err(RowsError::Lacks(missing)) = self.block(next)
-        {
-            scan.advance_past(missing.start.max(accepted.start)..missing.end.min(accepted.end));
-            return Ok(true);
-        }
-        let mut rows = self.block(next)?.rows(scan.numbers.clone());
-        while let Some((number, bytes)) = if scan.newest_first { rows.next_back() } else { rows.next() } {
-            scan.advance_past(number..number + 1);
-            if !visit(number, bytes)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-}
-
-impl Scan {
-    /// Reads these rows from the first one on.
-    pub fn of(numbers: Numbers, needles: Vec<Needle>) -> Scan {
-        Scan { numbers, newest_first: false, needles }
-    }
-
-    fn advance_past(&mut self, passed: Numbers) {
-        if self.newest_first {
-            self.numbers.end = passed.start.max(self.numbers.start);
-        } else {
-            self.numbers.start = passed.end.min(self.numbers.end);
-        }
     }
 }

@@ -11,15 +11,16 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 
 use holdfast_ledger::Book;
-use holdfast_proto::usage::{RowContext, put_row, put_tier};
+use holdfast_ledger::rules::ROWS_IN_COLUMNS;
+use holdfast_proto::usage::{RowContext, put_row_of_book};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::limits::{
-    USAGE_BLOCK_AGE_MS, USAGE_BLOCK_BYTES, USAGE_BLOCKS_WAITING_MAX, USAGE_BYTES_ON_UNKNOWN_DISK,
-    USAGE_SEGMENT_AGE_MS, USAGE_SEGMENT_BYTES,
+    USAGE_BLOCK_AGE_MS, USAGE_BLOCK_BYTES, USAGE_BYTES_ON_UNKNOWN_DISK, USAGE_MESSAGE_BLOCK_BYTES,
+    USAGE_SEGMENT_AGE_MS, USAGE_SEGMENT_BYTES, USAGE_WAITING_BYTES_MAX,
 };
-use crate::storage::usage::{Appender, Block, Numbers, SegmentBounds, Segments, without};
+use crate::storage::usage::{Appender, Block, Format, Numbers, SegmentBounds, Segments, without};
 use crate::storage::{Disk, DiskSpace};
 
 /// How long rows are kept.
@@ -56,7 +57,7 @@ impl Retention {
 #[derive(Default)]
 struct UnwrittenRows {
     /// Blocks to write, oldest first. Each stays here until it is in a segment.
-    sealed: VecDeque<Arc<Block>>,
+    sealed: VecDeque<Block>,
     /// The block that takes the next rows.
     open: Block,
     /// The time of the first row in `open`, ms.
@@ -75,12 +76,12 @@ impl UnwrittenRows {
         let following = self.open.with_same_room(next);
         let block = std::mem::replace(&mut self.open, following);
         if !block.numbers().is_empty() {
-            self.sealed.push_back(Arc::new(block));
+            self.sealed.push_back(block);
         }
     }
 
     fn blocks(&self) -> impl Iterator<Item = &Block> {
-        self.sealed.iter().map(|block| &**block).chain([&self.open])
+        self.sealed.iter().chain([&self.open])
     }
 }
 
@@ -164,18 +165,26 @@ impl UsageRecord {
         }
         let currency = book.plan().and_then(|published| published.plan.currency.as_deref());
         let context = RowContext { record: self.id_for(book), at_ms, currency, legs: &rows.legs };
+        let (format, bytes_max) = if book.rules_version() >= ROWS_IN_COLUMNS {
+            (Format::Columns, USAGE_BLOCK_BYTES)
+        } else {
+            (Format::Messages, USAGE_MESSAGE_BLOCK_BYTES)
+        };
         let mut waiting = self.waiting.lock();
         for row in &rows.rows {
-            if waiting.open.bytes() >= USAGE_BLOCK_BYTES || waiting.open.numbers().end != row.number {
+            let open = &waiting.open;
+            if open.bytes() >= bytes_max || open.numbers().end != row.number || open.format() != format {
                 waiting.seal(row.number);
             }
-            if waiting.open.bytes() == 0 {
+            if waiting.open.numbers().is_empty() {
                 waiting.opened_ms = at_ms;
             }
-            waiting.open.push(at_ms, |out| {
-                put_tier(out, row, book);
-                put_row(out, row, rows.reversal(row), book.rules_version(), &context)
-            });
+            match format {
+                Format::Columns => waiting.open.push(at_ms, |out| put_row_of_book(out, row, book, &context)),
+                Format::Messages => {
+                    waiting.open.push_message(at_ms, |out| put_row_of_book(out, row, book, &context))
+                }
+            }
         }
         waiting.last = book.last_row();
     }
@@ -265,7 +274,7 @@ impl UsageRecord {
 
     /// Whether apply has to wait for [`UsageRecord::write`].
     pub(crate) fn is_behind(&self) -> bool {
-        self.waiting.lock().sealed.len() >= USAGE_BLOCKS_WAITING_MAX
+        self.waiting.lock().sealed.iter().map(|block| block.bytes()).sum::<usize>() >= USAGE_WAITING_BYTES_MAX
     }
 
     /// Writes the blocks that are full now.
@@ -302,7 +311,7 @@ impl UsageRecord {
         if let Some((kind, why)) = self.failed.get() {
             return Err(io::Error::new(*kind, why.clone()));
         }
-        let sealed: Vec<Arc<Block>> = self.waiting.lock().sealed.iter().cloned().collect();
+        let sealed: Vec<Block> = self.waiting.lock().sealed.iter().cloned().collect();
         let mut blocks = sealed.iter();
         let written = blocks.try_for_each(|block| {
             appender.append(block).map(|_| drop(self.waiting.lock().sealed.pop_front()))

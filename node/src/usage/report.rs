@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
-use holdfast_proto::usage::{self, Field, RowSummary, Selector, Sums, read_row};
+use holdfast_proto::usage::{self, Field, FieldSet, Selector, Sums, field, read_row};
 use holdfast_proto::{FieldError, v1};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use super::block_sums::BlockSums;
 use super::sums::{StoredSums, add};
-use super::{Needle, Reader, RowsError, Scan};
+use super::{Reader, RowsError, Scan};
 use crate::limits::{USAGE_GROUPINGS_MAX, USAGE_KEYS_REMEMBERED_MAX};
 use crate::storage::usage::{Numbers, Tree};
 
@@ -55,6 +56,15 @@ impl Grouping {
             |_| FieldError::new("zone", format!("is {zone:?}; write an IANA name such as Europe/Berlin"));
         let zone = if zone.is_empty() { TimeZone::UTC } else { TimeZone::get(zone).map_err(unknown)? };
         Ok(Grouping { by: by.iter().map(|name| read(name.as_ref())).collect::<Result<_, _>>()?, zone })
+    }
+
+    /// The stored fields that [`Grouping::fields`] reads.
+    fn stored_fields(&self) -> FieldSet {
+        let of_columns = self.by.iter().map(|by| match by {
+            GroupingColumn::Field(field) => field.stored_fields(),
+            GroupingColumn::Period(_) => FieldSet::default(),
+        });
+        of_columns.chain([FieldSet::of(&[field::CURRENCY])]).collect()
     }
 
     /// The value of each period at an instant.
@@ -126,7 +136,6 @@ fn counts_only_rows(sums: &Sums) -> bool {
 /// A report while its rows are added up.
 pub struct Lines {
     grouping: Grouping,
-    selector: Selector,
     scan: Scan,
     fields: ValueInterner,
     periods: ValueInterner,
@@ -146,9 +155,8 @@ impl Lines {
     pub fn new(numbers: Numbers, selector: Selector, grouping: Grouping) -> Lines {
         let (fields, periods, by_key, sums) = Default::default();
         Lines {
-            scan: Scan::of(numbers, Needle::of(&selector)),
+            scan: Scan::of(numbers, &selector),
             grouping,
-            selector,
             fields,
             periods,
             by_key,
@@ -185,7 +193,7 @@ impl Lines {
         // within the report and lie in one period. Otherwise read rows, but only up to where the next stored sums may
         // begin.
         let mut until = end;
-        let usable_index = if self.selector.fits_sums() { reader.index } else { None };
+        let usable_index = if self.scan.selector.fits_sums() { reader.index } else { None };
         let days_then_hours =
             usable_index.into_iter().flat_map(|index| [(index, Tree::Days), (index, Tree::Hours)]);
         for (index, tree) in days_then_hours {
@@ -205,19 +213,37 @@ impl Lines {
             until = until.min(if numbers.start > start { numbers.start } else { numbers.end });
         }
 
-        // No stored sums fit, so add single rows.
-        let mut scan = Scan::of(start..until, std::mem::take(&mut self.scan.needles));
+        // No stored sums fit, so read the rows.
+        self.scan.numbers.end = until;
+        let added = self.add_next_block(reader);
+        self.scan.numbers.end = end;
+        added
+    }
+
+    fn add_next_block(&mut self, reader: &mut Reader<'_>) -> Result<(), RowsError> {
+        let Some(block) = reader.next_block(&mut self.scan)? else { return Ok(()) };
+        // An adjustment is summed by its limit.
+        let key_fields = self.grouping.stored_fields().and(FieldSet::of(&[field::LIMIT]));
+        let (numbers, key_fields) = if self.scan.selector.fits_sums() {
+            (self.scan.list_rows(&block), key_fields.and(self.scan.selector.stored_fields()))
+        } else {
+            (self.scan.select_rows(&block)?, key_fields)
+        };
+        let mut rows = BlockSums::new(&block, key_fields)?;
         let mut key = Vec::new();
-        let fits_sums = self.selector.fits_sums();
-        reader.step(&mut scan, |number, bytes| {
-            let row = RowSummary::of(bytes, &mut key)?;
-            if row.is_summed() && (fits_sums || self.selector.admits(&read_row(bytes, number, false)?)) {
-                let period = self.period(row.at_ms);
-                self.add(&key, period, &row.sums)?;
+        let mut left = numbers.as_slice();
+        while let Some(first) = left.first() {
+            let period = self.period(rows.time_of(*first));
+            let mut count = 0;
+            while left.get(count).is_some_and(|next| self.period(rows.time_of(*next)) == period) {
+                count += rows.count_in_first_span(&left[count..], MINUTE_MS);
             }
-            Ok(true)
-        })?;
-        self.scan = Scan::of(scan.numbers.start..end, scan.needles);
+            for group in rows.add_up(&left[..count]).iter().filter(|group| group.is_summed()) {
+                self.add(rows.keys.encode_row(group.first, &mut key), period, &group.sums)?;
+            }
+            left = &left[count..];
+        }
+        self.scan.advance_past(block.numbers());
         Ok(())
     }
 
@@ -262,8 +288,8 @@ impl Lines {
     }
 
     fn choose_target(&mut self, row: v1::UsageRow) -> Target {
-        // Filters that need only the key are checked here. `add_next` has checked any others on the whole row.
-        if self.selector.fits_sums() && !self.selector.admits(&row) {
+        // Filters that need only the key are checked here. `add_next_block` has checked any others on each row.
+        if self.scan.selector.fits_sums() && !self.scan.selector.admits(&row) {
             return Target::Nowhere;
         }
         if row.kind() != v1::UsageKind::Adjustment {

@@ -17,7 +17,7 @@ use crate::storage::usage::{Numbers, Tree, UsageIndex};
 pub(super) struct StoredSums<'a, S> {
     /// The times of its first and its last row, ms.
     pub(super) times: (u64, u64),
-    /// By the key of `RowSummary::of`.
+    /// By their key: an encoded `UsageRow` with only the fields by which reports can group.
     pub(super) sums: Vec<(&'a [u8], S)>,
 }
 

@@ -21,9 +21,10 @@ pub(crate) fn blocks_to_copy(record: &UsageRecord, numbers: Numbers) -> io::Resu
     while next < end && bytes < USAGE_COPY_BYTES {
         match record.block(next)? {
             Some(block) => {
-                blocks.push(block.encode()?);
+                let stored = block.encode()?;
                 next = block.numbers().end;
-                bytes += block.bytes();
+                bytes += stored.len();
+                blocks.push(stored);
             }
             None => next = record.missing(next..end).first().map_or(next + 1, |missing| missing.end),
         }
@@ -98,7 +99,7 @@ mod tests {
         let mut appender = Appender::new(Arc::clone(&record.segments), record.bounds);
         for day in 1..=20 {
             let mut block = Block::at(day);
-            block.push(day * DAY_MS, |out| out.push(7));
+            block.push(day * DAY_MS, |_| {});
             appender.append(&block).unwrap();
         }
         record

@@ -3,7 +3,7 @@
 //! It also hashes ranges of rows into digests, so that the members' copies can be compared.
 
 use holdfast_ledger::BookSnapshot;
-use holdfast_proto::usage::{BalanceCheck, read_row};
+use holdfast_proto::usage::{BalanceCheck, FieldSet, read_row};
 use holdfast_proto::v1;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -34,7 +34,7 @@ impl Verifier {
         Verifier {
             book,
             rows: numbers.end.saturating_sub(first),
-            scan: Scan::of(numbers, Vec::new()),
+            scan: Scan::of_all(numbers),
             balances: BalanceCheck::default(),
             compared,
             digest: None,
@@ -52,8 +52,9 @@ impl Verifier {
 
     /// Reads the next rows. Returns false after the last one.
     pub fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, RowsError> {
-        let mut scan = Scan::of(self.scan.numbers.clone(), Vec::new());
-        let next = match reader.step(&mut scan, |number, bytes| self.check_row(number, bytes).map(|()| true))
+        let mut scan = Scan::of_all(self.scan.numbers.clone());
+        let next = match reader
+            .step(&mut scan, FieldSet::ALL, |number, bytes| self.check_row(number, bytes).map(|()| true))
         {
             Ok(_) => scan.numbers.start,
             Err(RowsError::Gone(first_kept)) => self.begin_again(first_kept),

@@ -15,4 +15,5 @@ mod log_world;
 mod snapshot;
 mod test_disk;
 mod usage;
+mod usage_columns;
 mod usage_reading;

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::ReservationId;
 use holdfast_node::storage::usage::{Appender, Block, Numbers, SegmentBounds, Segments};
 use holdfast_node::storage::{Disk, RealDisk};
+use holdfast_proto::field_writer::FieldWriter;
+use holdfast_proto::usage::FieldSet;
 
 const BOUNDS: SegmentBounds = SegmentBounds { bytes: 150, age_ms: u64::MAX };
 const ALL: Numbers = 1..61;
@@ -11,7 +14,7 @@ const ALL: Numbers = 1..61;
 fn block(numbers: Numbers) -> Block {
     let mut block = Block::at(numbers.start);
     for number in numbers {
-        block.push(number, |out| out.extend_from_slice(format!("row {number}").as_bytes()));
+        block.push_message(number, |out| out.extend_from_slice(format!("row {number}").as_bytes()));
     }
     block
 }
@@ -35,10 +38,7 @@ fn open(disk: &Arc<dyn Disk>) -> Arc<Segments> {
 fn unreadable(segments: &Segments) -> Vec<u64> {
     let is_missing = |number: &u64| {
         let Some(block) = segments.read(*number).unwrap() else { return true };
-        assert_eq!(
-            block.rows(*number..number + 1).next(),
-            Some((*number, format!("row {number}").as_bytes()))
-        );
+        assert_eq!(block.read_rows(FieldSet::ALL).unwrap().get(*number), format!("row {number}").as_bytes());
         false
     };
     let missing: Vec<u64> = (segments.first_kept()..ALL.end).filter(is_missing).collect();
@@ -103,4 +103,42 @@ fn the_head_of_a_block_stays() {
     let stored = block(5..7).encode().unwrap();
     assert_eq!(stored[..28], *b"HFU\x01\x05\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0\x02\0\0\0\x12\0\0\0");
     assert_eq!(zstd::bulk::decompress(&stored[40..], 100).unwrap(), b"\x05\0\0\0row 5\x05\0\0\0row 6");
+}
+
+/// Has each form of a column, two shapes, and each kind of base.
+fn put_sample_row(out: &mut impl FieldWriter, number: u64) {
+    let tenant = format!("tenant-{}", number % 3);
+    let id = ReservationId::from_parts(1_000 * number, u128::from(number * number) << 60);
+    out.put_fixed64(17, 9);
+    out.put_varint(15, 1_000 * number + number % 2);
+    out.put_bytes(2, tenant.as_bytes());
+    if number != 8 {
+        out.put_message(14, |out| {
+            out.put_bytes(3, tenant.as_bytes());
+            out.put_text_with_id(14, format!("gateway/{id}").as_bytes(), id);
+        });
+    }
+}
+
+#[test]
+fn a_stored_block_of_columns_stays_readable() {
+    let stored = concat!(
+        "4846550205000000000000000c000000000000000800000008060000e1000000dbdd18523a5cc277433d28b52ffd2043",
+        "a5010032040c12c01bc6ffa877d7aa2a2e6589903429654a01aaeb6ab3260440d1fc0fd28d3692ce7a09721856a84cbc",
+        "5c5555a9eb05000404080909000d0d088927e7070100020002000200272708010101000001020301020308080074656e",
+        "616e742d3274656e616e742d3074656e616e742d31050507000000000e0e070102000108676174657761792f1c1c07ff",
+        "ffffffffffffffff01ffffffffffffffffff01010100000100010a0a07010101000001000001462128b52ffd2046c500",
+        "0078078090018090010800b08080b0007003100020c923c302",
+    );
+    let block = Block::decode(hex::decode(stored).unwrap().into()).unwrap();
+    let part = Block::decode(block.part(7..10).unwrap().encode().unwrap()).unwrap();
+    for (block, numbers) in [(block, 5..13), (part, 7..10)] {
+        assert_eq!(block.numbers(), numbers);
+        let mut rows = block.read_rows(FieldSet::ALL).unwrap();
+        for number in numbers {
+            let mut expected = Vec::new();
+            put_sample_row(&mut expected, number);
+            assert_eq!(rows.get(number), expected);
+        }
+    }
 }

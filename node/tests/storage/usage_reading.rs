@@ -4,10 +4,8 @@ use std::sync::Arc;
 
 use holdfast_ledger::{Book, Record};
 use holdfast_node::storage::usage::{Tree, UsageIndex};
-use holdfast_node::usage::{
-    Grouping, Indexer, Lines, Needle, Reader, RowsError, Scan, UsageRecord, Verifier,
-};
-use holdfast_proto::usage::{Selector, Sums, is, parse_filter, read_row};
+use holdfast_node::usage::{Grouping, Indexer, Lines, Reader, RowsError, Scan, UsageRecord, Verifier};
+use holdfast_proto::usage::{FieldSet, Selector, Sums, is, parse_filter, read_row};
 use holdfast_proto::v1;
 
 #[path = "../../examples/usage_figures/month.rs"]
@@ -67,14 +65,28 @@ fn the_index_changes_no_answer() {
     assert_eq!((minutes.len(), minutes[0].0[0].as_str()), (3_000, "2026-11-01T00:00+00:00"));
 
     let mut reader = Reader::new(&record, Some(&index));
-    let row = (2_000..).map(|number| reader.row(number).unwrap()).find(|row| row.details.is_some()).unwrap();
-    let selector = Selector::new(&[is("provider_id", [row.details.clone().unwrap().provider_id])]).unwrap();
-    let (mut scan, mut read) = (Scan::of(reader.kept.clone(), Needle::of(&selector)), Vec::new());
-    let mut take = |number, bytes: &[u8]| {
-        read_row(bytes, number, false).map(|row| (read.push(row), true).1).map_err(Into::into)
+    let mut read = |numbers, filter: &str| {
+        let selector = Selector::new(&[parse_filter(filter).unwrap()]).unwrap();
+        let mut scan = Scan::of(numbers, &selector);
+        let mut rows = Vec::new();
+        let mut take = |number, bytes: &[u8]| {
+            rows.push(read_row(bytes, number, false)?);
+            Ok(true)
+        };
+        while reader.step(&mut scan, FieldSet::BRIEF, &mut take)? {}
+        Ok::<_, RowsError>(rows)
     };
-    while reader.step(&mut scan, &mut take).unwrap() {}
-    assert!(read.contains(&row) && read.len() < 1_000, "{} rows were read", read.len());
+    let row = read(2_000..2_100, "kind=settlement").unwrap().remove(0);
+    // A search reads no block that lacks its value, so it does not miss the first segment.
+    let first = dir.path().join("usage").read_dir().unwrap().map(|file| file.unwrap().path()).min().unwrap();
+    std::fs::remove_file(first).unwrap();
+    for filter in
+        [format!("provider_id={}", row.details.as_ref().unwrap().provider_id), format!("id={}", row.id)]
+    {
+        assert_eq!(read(record.kept(), &filter).unwrap(), std::slice::from_ref(&row));
+    }
+    assert!(read(record.kept(), "user=nobody").unwrap().is_empty());
+    assert!(matches!(read(record.kept(), "route=chat"), Err(RowsError::Lacks(_))));
 }
 
 #[test]

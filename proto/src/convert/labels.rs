@@ -9,7 +9,7 @@ use holdfast_ledger::plan::Override;
 use holdfast_ledger::record::LineageKey;
 
 use crate::field::{FieldError, required};
-use crate::raw_fields::{put_bytes, put_message};
+use crate::field_writer::FieldWriter;
 use crate::table::{convert, field_types, nested};
 use crate::v1;
 use crate::v1::limit_amount::Rule;
@@ -45,11 +45,11 @@ pub fn encode_labels(labels: &Labels) -> Vec<v1::Label> {
 
 /// Writes the same bytes as a field with [`encode_labels`].
 #[inline]
-pub(crate) fn put_labels(out: &mut Vec<u8>, field: u32, labels: &Labels) {
+pub(crate) fn put_labels(out: &mut impl FieldWriter, field: u32, labels: &Labels) {
     for (name, value) in labels.iter() {
-        put_message(out, field, |out| {
-            put_bytes(out, 1, name.as_bytes());
-            put_bytes(out, 2, value.as_bytes());
+        out.put_message(field, |out| {
+            out.put_bytes(1, name.as_bytes());
+            out.put_bytes(2, value.as_bytes());
         });
     }
 }

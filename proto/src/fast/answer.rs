@@ -11,7 +11,8 @@ use super::receipt::{Changes, put_receipt, read_receipt};
 use crate::convert::answers::{Decided, DigestAt, Done, answer_to_failure};
 use crate::failure::Failure;
 use crate::field::{FieldError, InField};
-use crate::raw_fields::{Fields, MalformedMessage, Value, decode, put_message, put_number};
+use crate::field_writer::FieldWriter;
+use crate::raw_fields::{Fields, MalformedMessage, Value, decode, put_number};
 use crate::v1;
 
 /// The answer to one command, as a member sends it on either stream.
@@ -69,7 +70,7 @@ pub fn write_answers(replies: Vec<Reply>) -> Bytes {
     // An estimate: 64 bytes for each answer, and 128 for each quota row.
     let mut out = Vec::with_capacity(replies.iter().map(|reply| 64 * (1 + 2 * reply.quota.len())).sum());
     for reply in replies {
-        put_message(&mut out, 1, |out| put_answer(out, reply));
+        out.put_message(1, |out| put_answer(out, reply));
     }
     out.into()
 }
@@ -82,7 +83,7 @@ fn put_answer(out: &mut Vec<u8>, Reply { correlation, detail, outcome, quota }: 
     let failure = match outcome {
         Ok(Decision { answer: Answer::Reservation(receipt), revision, digest }) => {
             put_number(out, 2, revision);
-            put_message(out, 3, |out| put_receipt(out, &receipt, detail));
+            out.put_message(3, |out| put_receipt(out, &receipt, detail));
             digest_at = digest;
             None
         }

@@ -18,10 +18,8 @@ use crate::convert::commands::{
 };
 use crate::convert::labels::put_labels;
 use crate::field::{FieldError, InField, decode_fixed_bytes, required};
-use crate::raw_fields::{
-    Fields, MalformedMessage, Value, put_amounts, put_bytes, put_message, put_number, put_optional_number,
-    read_amounts, read_name,
-};
+use crate::field_writer::FieldWriter;
+use crate::raw_fields::{Fields, MalformedMessage, Value, put_number, read_amounts, read_name};
 use crate::usage::read_details;
 use crate::v1;
 
@@ -122,24 +120,24 @@ pub fn find_streamed_id(command: &Command) -> Option<ReservationId> {
 /// Appends a command to a `FastRequest`, if the streams [can carry it](find_streamed_id).
 pub fn put_command(out: &mut Vec<u8>, head: &Head, command: &Command) {
     let Some(content) = Content::from_command(command, head.start.as_ref()) else { return };
-    put_message(out, 1, |out| {
+    out.put_message(1, |out| {
         put_number(out, 1, head.correlation);
         put_number(out, 2, content.kind);
-        put_bytes(out, 3, &content.id.0.to_be_bytes());
+        out.put_bytes(3, &content.id.0.to_be_bytes());
         if let Some(operation) = content.operation {
-            put_bytes(out, 4, operation.as_str().as_bytes());
+            out.put_bytes(4, operation.as_str().as_bytes());
         }
         if !content.actual.is_empty() {
-            put_amounts(out, 5, &content.actual);
+            out.put_amounts(5, &content.actual);
         }
         if let Some(reserve) = content.reserve {
-            put_message(out, 6, |out| put_request(out, &reserve.request));
+            out.put_message(6, |out| put_request(out, &reserve.request));
         }
         put_number(out, 7, head.deadline_ms);
         if let Some(reserve) = content.reserve {
             put_number(out, 8, reserve.attempt.into());
             if let Some(key) = &reserve.key {
-                put_bytes(out, 9, key.as_str().as_bytes());
+                out.put_bytes(9, key.as_str().as_bytes());
             }
         }
         put_number(out, 10, content.estimated.into());
@@ -154,7 +152,7 @@ pub fn put_command(out: &mut Vec<u8>, head: &Head, command: &Command) {
         let (by_gateway, caller_tenant) = encode_sender(head.by.as_ref());
         put_number(out, 15, by_gateway.into());
         if let Some(tenant) = caller_tenant {
-            put_bytes(out, 16, tenant.as_bytes());
+            out.put_bytes(16, tenant.as_bytes());
         }
         let request = content.reserve.map(|reserve| &reserve.request);
         if let Some(Request { labels, .. }) = request {
@@ -162,7 +160,7 @@ pub fn put_command(out: &mut Vec<u8>, head: &Head, command: &Command) {
             put_labels(out, 18, &labels.of_credential);
         }
         if !command.details().is_empty() {
-            put_bytes(out, 19, command.details().as_bytes());
+            out.put_bytes(19, command.details().as_bytes());
         }
         let options = match command {
             Command::Reserve(reserve) => {
@@ -172,7 +170,7 @@ pub fn put_command(out: &mut Vec<u8>, head: &Head, command: &Command) {
             _ => None,
         };
         if let Some(options) = options {
-            put_bytes(out, 20, &options.encode_to_vec());
+            out.put_bytes(20, &options.encode_to_vec());
         }
     });
 }
@@ -190,25 +188,25 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
         other_names: _,
         labels: _,
     } = request;
-    put_bytes(out, 1, tenant.as_str().as_bytes());
+    out.put_bytes(1, tenant.as_str().as_bytes());
     if let Some(user) = user {
-        put_bytes(out, 2, user.as_str().as_bytes());
+        out.put_bytes(2, user.as_str().as_bytes());
     }
-    put_bytes(out, 3, route.as_str().as_bytes());
+    out.put_bytes(3, route.as_str().as_bytes());
     if let Some(model) = model {
-        put_bytes(out, 4, model.as_str().as_bytes());
+        out.put_bytes(4, model.as_str().as_bytes());
     }
     if let Some(region) = region {
-        put_bytes(out, 5, region.as_str().as_bytes());
+        out.put_bytes(5, region.as_str().as_bytes());
     }
     if !amounts.is_empty() {
-        put_amounts(out, 6, amounts);
+        out.put_amounts(6, amounts);
     }
     if let Some(hold_ttl_ms) = hold_ttl_ms {
-        put_optional_number(out, 7, *hold_ttl_ms);
+        out.put_varint(7, *hold_ttl_ms);
     }
     if !minimum.is_empty() {
-        put_amounts(out, 8, minimum);
+        out.put_amounts(8, minimum);
     }
 }
 

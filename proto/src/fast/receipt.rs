@@ -9,17 +9,14 @@ use holdfast_ledger::Amounts;
 use holdfast_ledger::answer::{Extras, Hold, LegReceipt, Receipt, State, Tier};
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::record::Subject;
-use prost::encoding::message;
 
 use super::answer::{Detail, FastDone};
 use crate::convert::labels::{decode_labels, put_labels};
 use crate::convert::receipt::optional_extras;
 use crate::convert::shadow::shadow_or_none;
 use crate::field::{FieldError, InField, decode_fixed_bytes};
-use crate::raw_fields::{
-    Fields, MalformedMessage, Value, decode, put_amounts, put_bytes, put_message, put_number,
-    put_optional_number, read_amounts, read_name,
-};
+use crate::field_writer::{FieldWriter, Nesting};
+use crate::raw_fields::{Fields, MalformedMessage, Value, decode, put_number, read_amounts, read_name};
 use crate::v1;
 use crate::words::{Word, word};
 
@@ -94,8 +91,11 @@ impl Changes {
     }
 }
 
+/// The messages in `ReceiptExtras` that many receipts have: `asked` and `budget_hold`.
+const EXTRAS_NESTING: Nesting = Nesting(&[(1, Nesting::AMOUNTS), (12, Nesting(&[(1, Nesting::AMOUNTS)]))]);
+
 /// Writes the fields of a `Receipt`.
-pub(crate) fn put_receipt(out: &mut Vec<u8>, receipt: &Receipt, detail: Detail) {
+pub(crate) fn put_receipt(out: &mut impl FieldWriter, receipt: &Receipt, detail: Detail) {
     // Every field is named, so that the compiler reports a new one.
     let Receipt {
         id,
@@ -121,26 +121,26 @@ pub(crate) fn put_receipt(out: &mut Vec<u8>, receipt: &Receipt, detail: Detail) 
     // The numbers are the field numbers of `v1::Receipt`. Fields under `is_whole` are left out if only changes are sent.
     let is_whole = detail == Detail::Whole;
     if is_whole {
-        put_bytes(out, 1, &id.text());
+        out.put_id(1, *id);
     }
     put_number(out, 2, state.number() as u64);
     if is_whole {
         let Subject { tenant, user, route } = hold.subject.as_ref();
-        put_bytes(out, 3, tenant.as_str().as_bytes());
+        out.put_bytes(3, tenant.as_str().as_bytes());
         if let Some(user) = user {
-            put_bytes(out, 4, user.as_str().as_bytes());
+            out.put_bytes(4, user.as_str().as_bytes());
         }
-        put_bytes(out, 5, route.as_str().as_bytes());
-        put_bytes(out, 6, request_digest);
+        out.put_bytes(5, route.as_str().as_bytes());
+        out.put_bytes(6, request_digest);
         put_number(out, 7, *generation);
     }
     put_number(out, 8, tier.number() as u64);
     if !reserved.is_empty() {
-        put_amounts(out, 9, reserved);
+        out.put_amounts(9, reserved);
     }
     if is_whole {
         for leg in hold.legs.iter() {
-            put_message(out, 10, |out| put_leg(out, leg));
+            out.put_message(10, |out| put_leg(out, leg));
         }
         put_number(out, 11, *reserved_at_ms);
         put_number(out, 12, *reserved_revision);
@@ -149,47 +149,47 @@ pub(crate) fn put_receipt(out: &mut Vec<u8>, receipt: &Receipt, detail: Detail) 
     if detail != Detail::Unnamed
         && let Some(operation) = operation
     {
-        put_bytes(out, 14, operation.as_str().as_bytes());
+        out.put_text_with_id(14, operation.as_str().as_bytes(), *id);
     }
     if let Some(started_at_ms) = started_at_ms {
-        put_optional_number(out, 15, *started_at_ms);
+        out.put_varint(15, *started_at_ms);
     }
     // Write `actual` even if it is empty: empty means "settled without usage", and absent means "not settled".
     if let Some(actual) = actual {
-        put_amounts(out, 16, actual);
+        out.put_amounts(16, actual);
     }
     if let Some(ended_at_ms) = ended_at_ms {
-        put_optional_number(out, 17, *ended_at_ms);
+        out.put_varint(17, *ended_at_ms);
     }
     if let Some(ended_revision) = ended_revision {
-        put_optional_number(out, 18, *ended_revision);
+        out.put_varint(18, *ended_revision);
     }
     if !debt.is_empty() {
-        put_amounts(out, 19, debt);
+        out.put_amounts(19, debt);
     }
     if let Some(extras) = extras {
-        message::encode(20, &v1::ReceiptExtras::from(&**extras), out);
+        out.put_generated(20, &v1::ReceiptExtras::from(&**extras), EXTRAS_NESTING);
     }
     if is_whole && let Some(shadow) = shadow {
-        message::encode(30, &v1::ShadowDecision::from(&**shadow), out);
+        out.put_generated(30, &v1::ShadowDecision::from(&**shadow), Nesting::FLAT);
     }
     if is_whole {
         put_labels(out, 31, &hold.labels);
     }
 }
 
-fn put_leg(out: &mut Vec<u8>, leg: &LegReceipt) {
+fn put_leg(out: &mut impl FieldWriter, leg: &LegReceipt) {
     let LegReceipt { limit, level, unit, amount, generation, epoch_start_ms, epoch_end_ms } = leg;
-    put_bytes(out, 1, limit.as_str().as_bytes());
+    out.put_bytes(1, limit.as_str().as_bytes());
     put_number(out, 2, level.number() as u64);
     put_number(out, 3, unit.number() as u64);
     put_number(out, 4, *amount);
     put_number(out, 5, *generation);
     if let Some(epoch_start_ms) = epoch_start_ms {
-        put_optional_number(out, 6, *epoch_start_ms);
+        out.put_varint(6, *epoch_start_ms);
     }
     if let Some(epoch_end_ms) = epoch_end_ms {
-        put_optional_number(out, 7, *epoch_end_ms);
+        out.put_varint(7, *epoch_end_ms);
     }
 }
 

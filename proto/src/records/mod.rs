@@ -25,8 +25,8 @@ use prost::Message;
 use crate::convert::labels::{decode_labels, encode_labels};
 use crate::convert::operators::{decode_scope, decode_scope_labels, encode_scope};
 use crate::field::{FieldError, name, optional_name, required};
+use crate::field_writer::FieldWriter;
 use crate::log::{EntryError, unreadable_plan};
-use crate::raw_fields::put_message;
 use crate::table::{Decode, Encode, convert, nested, variants};
 use crate::v1;
 use crate::v1::snapshot_record::Record as Wire;
@@ -37,7 +37,7 @@ pub fn encode_record(record: &Record, buffer: &mut Vec<u8>) {
     match record {
         // Reservations are the most frequent rows, so they have a faster encoder. 7 is their field number in
         // `SnapshotRecord`.
-        Record::Reservation(index, row) => put_message(buffer, 7, |out| reservation::put(out, *index, row)),
+        Record::Reservation(index, row) => buffer.put_message(7, |out| reservation::put(out, *index, row)),
         _ => v1::SnapshotRecord::from(record).encode_raw(buffer),
     }
 }

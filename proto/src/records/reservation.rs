@@ -14,7 +14,8 @@ use crate::convert::commands::decode_other_names;
 use crate::convert::labels::put_labels;
 use crate::convert::receipt::decode_subject;
 use crate::field::optional_name;
-use crate::raw_fields::{put_amounts, put_bytes, put_message, put_number};
+use crate::field_writer::FieldWriter;
+use crate::raw_fields::put_number;
 use crate::table::{Encode, convert};
 use crate::v1;
 use crate::words::Word;
@@ -55,31 +56,31 @@ convert! {
 /// `holdfast bench --dev --mix started --seconds 40`.
 pub(super) fn put(out: &mut Vec<u8>, index: u32, row: &ReservationRow) {
     put_number(out, 1, index.into());
-    put_bytes(out, 2, &row.id.0.to_be_bytes());
-    put_bytes(out, 3, &row.request_digest);
-    put_bytes(out, 4, row.subject.tenant.as_str().as_bytes());
+    out.put_bytes(2, &row.id.0.to_be_bytes());
+    out.put_bytes(3, &row.request_digest);
+    out.put_bytes(4, row.subject.tenant.as_str().as_bytes());
     if let Some(user) = &row.subject.user {
-        put_bytes(out, 5, user.as_str().as_bytes());
+        out.put_bytes(5, user.as_str().as_bytes());
     }
-    put_bytes(out, 6, row.subject.route.as_str().as_bytes());
+    out.put_bytes(6, row.subject.route.as_str().as_bytes());
     put_number(out, 7, row.generation);
     put_number(out, 8, row.tier.number() as u64);
     put_number(out, 9, row.state.number() as u64);
     put_if_not_empty(out, 10, &row.reserved);
     for leg in row.legs.iter() {
-        put_message(out, 11, |out| put_leg(out, leg));
+        out.put_message(11, |out| put_leg(out, leg));
     }
     put_number(out, 12, row.reserved_at_ms);
     put_number(out, 13, row.reserved_revision);
     put_number(out, 14, row.expires_at_ms);
     put_number(out, 15, row.grace_ms);
     if let Some(operation) = &row.operation {
-        put_bytes(out, 16, operation.as_str().as_bytes());
+        out.put_bytes(16, operation.as_str().as_bytes());
     }
     put_number(out, 17, row.started_at_ms);
     put_number(out, 18, row.unknown_at_ms);
     if let Some(end) = &row.ended {
-        put_message(out, 19, |out| put_end(out, end));
+        out.put_message(19, |out| put_end(out, end));
     }
     if let Some(extras) = row.extras.as_deref() {
         message::encode(20, &v1::ReceiptExtras::from(extras), out);
@@ -90,11 +91,11 @@ pub(super) fn put(out: &mut Vec<u8>, index: u32, row: &ReservationRow) {
     put_labels(out, 31, &row.labels);
     for (field, name) in [(32, row.named.model()), (33, row.named.region()), (34, row.named.upstream())] {
         if let Some(name) = name {
-            put_bytes(out, field, name.as_bytes());
+            out.put_bytes(field, name.as_bytes());
         }
     }
     for name in row.named.other_names() {
-        put_bytes(out, 35, name.as_bytes());
+        out.put_bytes(35, name.as_bytes());
     }
     uint32::encode_packed(36, &row.rate_lineages, out);
 }
@@ -115,7 +116,7 @@ fn put_end(out: &mut Vec<u8>, end: &ReservationEnd) {
 
 fn put_if_not_empty(out: &mut Vec<u8>, field: u32, amounts: &Amounts) {
     if !amounts.is_empty() {
-        put_amounts(out, field, amounts);
+        out.put_amounts(field, amounts);
     }
 }
 

@@ -8,7 +8,7 @@ use std::fmt;
 
 use holdfast_ledger::labels::{KEY, check_name};
 
-use super::{REVERSAL, is_reversal};
+use super::{FieldSet, REVERSAL, detail, field, is_reversal};
 use crate::field::FieldError;
 use crate::json::words::unit;
 use crate::json::{instant, lane};
@@ -105,6 +105,8 @@ pub struct Column {
     pub kind: ColumnType,
     /// Whether reports can have a row for each of its values.
     pub groups: bool,
+    /// The stored fields that its value depends on.
+    pub fields: FieldSet,
     read: fn(&UsageRow) -> Value<'_>,
 }
 
@@ -325,91 +327,153 @@ fn own_text_or_detail<'a>(
     if own.is_empty() { detail(row, read) } else { text(own) }
 }
 
-const fn plain_column(name: &'static str, kind: ColumnType, read: fn(&UsageRow) -> Value<'_>) -> Column {
-    Column { name, kind, groups: false, read }
+const fn plain_column(
+    name: &'static str,
+    kind: ColumnType,
+    fields: FieldSet,
+    read: fn(&UsageRow) -> Value<'_>,
+) -> Column {
+    Column { name, kind, groups: false, fields, read }
 }
 
-/// A column by which reports can group. `RowSummary` must keep the fields that it reads.
-const fn groupable_column(name: &'static str, kind: ColumnType, read: fn(&UsageRow) -> Value<'_>) -> Column {
-    Column { name, kind, groups: true, read }
+/// A column by which reports can group.
+const fn groupable_column(
+    name: &'static str,
+    kind: ColumnType,
+    fields: FieldSet,
+    read: fn(&UsageRow) -> Value<'_>,
+) -> Column {
+    Column { name, kind, groups: true, fields, read }
 }
 
 use ColumnType::{Json, Money, Number, Text, Time};
 
+/// The fields that tell a row's kind. A refund is stored as a correction.
+pub const KIND_OF_ROW: FieldSet = FieldSet::of(&[field::KIND, field::REASON, field::REVERSAL]);
+/// The fields that tell whether a row is a request, whether that has failed, and how long it has waited.
+pub const OUTCOME_FIELDS: FieldSet = FieldSet::of(&[field::KIND]).and(FieldSet::of_details(&[
+    detail::STATUS,
+    detail::ATTEMPTS,
+    detail::MARKS,
+    detail::WAITED_MS,
+]));
+const CHANGE: FieldSet = FieldSet::of(&[field::KIND, field::USED, field::RETURNED]);
+const CLASS_TOKENS: FieldSet = KIND_OF_ROW.and(FieldSet::of_details(&[detail::TOKENS]));
+const TIMES: FieldSet = FieldSet::of(&[field::STARTED_AT_MS, field::ENDED_AT_MS]);
+
 /// All columns, in the order of exports. New ones come last, since programs may read CSV by position.
 pub const COLUMNS: &[Column] = &[
-    plain_column("record", Text, |row| Value::Text(format!("{:016x}", row.record).into())),
-    plain_column("number", Number, |row| number(row.number)),
-    plain_column("revision", Number, |row| Value::Number(row.revision.into())),
-    groupable_column("kind", Text, |row| text(kind_of_row(row))),
-    plain_column("at", Time, |row| Value::Number(row.at_ms.into())),
-    plain_column("started_at", Time, |row| number(row.started_at_ms)),
-    plain_column("ended_at", Time, |row| number(row.ended_at_ms)),
-    groupable_column("tenant", Text, |row| text(&row.tenant)),
-    groupable_column("user", Text, |row| text(&row.user)),
-    groupable_column("key", Text, |row| label(row, KEY)),
-    groupable_column("labels", Json, other_labels),
-    groupable_column("gateway", Text, |row| {
-        own_text_or_detail(&row.gateway, row, |details| text(&details.gateway))
+    plain_column("record", Text, FieldSet::of(&[field::RECORD]), |row| {
+        Value::Text(format!("{:016x}", row.record).into())
     }),
-    plain_column("id", Text, |row| text(&row.id)),
-    plain_column("shard", Text, |row| text(&row.shard)),
-    groupable_column("route", Text, |row| text(&row.route)),
-    groupable_column("region", Text, |row| text(&row.region)),
-    groupable_column("model", Text, |row| {
-        own_text_or_detail(&row.model, row, |details| text(&details.model))
+    plain_column("number", Number, FieldSet::of(&[field::NUMBER]), |row| number(row.number)),
+    plain_column("revision", Number, FieldSet::of(&[field::REVISION]), |row| {
+        Value::Number(row.revision.into())
     }),
-    groupable_column("answered_model", Text, |row| detail(row, |details| text(&details.model))),
-    groupable_column("upstream", Text, |row| detail(row, |details| text(&details.upstream))),
-    plain_column("provider_id", Text, |row| detail(row, |details| text(&details.provider_id))),
-    groupable_column("status", Number, |row| detail(row, |details| number(details.status.into()))),
-    plain_column("trace_id", Text, |row| detail(row, |details| text(&details.trace_id))),
-    plain_column("requests", Number, |row| amount(row, v1::Unit::Requests)),
-    plain_column("tokens", Number, |row| amount(row, v1::Unit::Tokens)),
-    plain_column("input_tokens", Number, |row| tokens_in_class(row, "input")),
-    plain_column("output_tokens", Number, |row| tokens_in_class(row, "output")),
-    plain_column("cached_tokens", Number, |row| tokens_in_class(row, "cached")),
-    plain_column("reasoning_tokens", Number, |row| tokens_in_class(row, "reasoning")),
-    plain_column("cache_write_tokens", Number, |row| tokens_in_class(row, "cache_write")),
-    plain_column("cache_write_hour_tokens", Number, |row| tokens_in_class(row, "cache_write_hour")),
-    plain_column("audio_input_tokens", Number, |row| tokens_in_class(row, "audio_input")),
-    plain_column("audio_output_tokens", Number, |row| tokens_in_class(row, "audio_output")),
-    plain_column("fees", Json, |row| detail(row, fees)),
-    plain_column("unpriced", Number, |row| detail(row, count_unpriced_fees)),
-    plain_column("cost", Money, |row| amount(row, v1::Unit::Micros)),
-    groupable_column("currency", Text, |row| text(&row.currency)),
-    plain_column("generation", Number, |row| number(row.generation)),
-    groupable_column("price_generation", Number, |row| {
+    groupable_column("kind", Text, KIND_OF_ROW, |row| text(kind_of_row(row))),
+    plain_column("at", Time, FieldSet::of(&[field::AT_MS]), |row| Value::Number(row.at_ms.into())),
+    plain_column("started_at", Time, FieldSet::of(&[field::STARTED_AT_MS]), |row| number(row.started_at_ms)),
+    plain_column("ended_at", Time, FieldSet::of(&[field::ENDED_AT_MS]), |row| number(row.ended_at_ms)),
+    groupable_column("tenant", Text, FieldSet::of(&[field::TENANT]), |row| text(&row.tenant)),
+    groupable_column("user", Text, FieldSet::of(&[field::USER]), |row| text(&row.user)),
+    groupable_column("key", Text, FieldSet::of(&[field::LABELS]), |row| label(row, KEY)),
+    groupable_column("labels", Json, FieldSet::of(&[field::LABELS]), other_labels),
+    groupable_column(
+        "gateway",
+        Text,
+        FieldSet::of(&[field::GATEWAY]).and(FieldSet::of_details(&[detail::GATEWAY])),
+        |row| own_text_or_detail(&row.gateway, row, |details| text(&details.gateway)),
+    ),
+    plain_column("id", Text, FieldSet::of(&[field::ID]), |row| text(&row.id)),
+    plain_column("shard", Text, FieldSet::of(&[field::SHARD]), |row| text(&row.shard)),
+    groupable_column("route", Text, FieldSet::of(&[field::ROUTE]), |row| text(&row.route)),
+    groupable_column("region", Text, FieldSet::of(&[field::REGION]), |row| text(&row.region)),
+    groupable_column(
+        "model",
+        Text,
+        FieldSet::of(&[field::MODEL]).and(FieldSet::of_details(&[detail::MODEL])),
+        |row| own_text_or_detail(&row.model, row, |details| text(&details.model)),
+    ),
+    groupable_column("answered_model", Text, FieldSet::of_details(&[detail::MODEL]), |row| {
+        detail(row, |details| text(&details.model))
+    }),
+    groupable_column("upstream", Text, FieldSet::of_details(&[detail::UPSTREAM]), |row| {
+        detail(row, |details| text(&details.upstream))
+    }),
+    plain_column("provider_id", Text, FieldSet::of_details(&[detail::PROVIDER_ID]), |row| {
+        detail(row, |details| text(&details.provider_id))
+    }),
+    groupable_column("status", Number, FieldSet::of_details(&[detail::STATUS]), |row| {
+        detail(row, |details| number(details.status.into()))
+    }),
+    plain_column("trace_id", Text, FieldSet::of_details(&[detail::TRACE_ID]), |row| {
+        detail(row, |details| text(&details.trace_id))
+    }),
+    plain_column("requests", Number, CHANGE, |row| amount(row, v1::Unit::Requests)),
+    plain_column("tokens", Number, CHANGE, |row| amount(row, v1::Unit::Tokens)),
+    plain_column("input_tokens", Number, CLASS_TOKENS, |row| tokens_in_class(row, "input")),
+    plain_column("output_tokens", Number, CLASS_TOKENS, |row| tokens_in_class(row, "output")),
+    plain_column("cached_tokens", Number, CLASS_TOKENS, |row| tokens_in_class(row, "cached")),
+    plain_column("reasoning_tokens", Number, CLASS_TOKENS, |row| tokens_in_class(row, "reasoning")),
+    plain_column("cache_write_tokens", Number, CLASS_TOKENS, |row| tokens_in_class(row, "cache_write")),
+    plain_column("cache_write_hour_tokens", Number, CLASS_TOKENS, |row| {
+        tokens_in_class(row, "cache_write_hour")
+    }),
+    plain_column("audio_input_tokens", Number, CLASS_TOKENS, |row| tokens_in_class(row, "audio_input")),
+    plain_column("audio_output_tokens", Number, CLASS_TOKENS, |row| tokens_in_class(row, "audio_output")),
+    plain_column("fees", Json, FieldSet::of_details(&[detail::FEES]), |row| detail(row, fees)),
+    plain_column(
+        "unpriced",
+        Number,
+        FieldSet::of_details(&[detail::FEES, detail::PRICE_GENERATION]),
+        |row| detail(row, count_unpriced_fees),
+    ),
+    plain_column("cost", Money, CHANGE, |row| amount(row, v1::Unit::Micros)),
+    groupable_column("currency", Text, FieldSet::of(&[field::CURRENCY]), |row| text(&row.currency)),
+    plain_column("generation", Number, FieldSet::of(&[field::GENERATION]), |row| number(row.generation)),
+    groupable_column("price_generation", Number, FieldSet::of_details(&[detail::PRICE_GENERATION]), |row| {
         detail(row, |details| number(details.price_generation))
     }),
-    groupable_column("source", Text, source),
-    groupable_column("lane", Text, |row| text(lane(row.shadow))),
-    groupable_column("limit", Text, |row| text(&row.limit)),
-    groupable_column("reason", Text, |row| text(&row.reason)),
-    plain_column("refused", Number, |row| number(row.refused)),
-    groupable_column("actor", Text, |row| text(&row.actor)),
-    plain_column("text", Text, note),
-    plain_column("adjusted", Number, |row| {
+    groupable_column("source", Text, FieldSet::of(&[field::KIND]), source),
+    groupable_column("lane", Text, FieldSet::of(&[field::SHADOW]), |row| text(lane(row.shadow))),
+    groupable_column("limit", Text, FieldSet::of(&[field::LIMIT]), |row| text(&row.limit)),
+    groupable_column("reason", Text, FieldSet::of(&[field::REASON]), |row| text(&row.reason)),
+    plain_column("refused", Number, FieldSet::of(&[field::REFUSED]), |row| number(row.refused)),
+    groupable_column("actor", Text, FieldSet::of(&[field::ACTOR]), |row| text(&row.actor)),
+    plain_column("text", Text, FieldSet::of(&[field::KIND, field::NUMBER, field::EVENT]), note),
+    plain_column("adjusted", Number, CHANGE, |row| {
         adjusted(row).map_or(Value::None, |(_, amount)| Value::Number(amount))
     }),
-    plain_column("adjusted_unit", Text, |row| {
+    plain_column("adjusted_unit", Text, CHANGE, |row| {
         adjusted(row).map_or(Value::None, |(of, _)| Value::Text(unit(of as i32).into()))
     }),
-    plain_column("free_attempts", Number, |row| detail(row, |details| number(details.free_attempts.into()))),
-    plain_column("asked_model", Text, |row| detail(row, |details| text(&details.asked_model))),
-    plain_column("attempts", Json, |row| detail(row, attempts)),
-    plain_column(MARKS, Text, |row| detail(row, marks)),
-    plain_column("duration_ms", Number, duration),
-    plain_column("waited_ms", Number, |row| detail(row, |details| number(details.waited_ms))),
-    plain_column("ran_ms", Number, |row| row.ran_ms().map_or(Value::None, |ms| Value::Number(ms.into()))),
-    groupable_column("tier", Text, |row| text(&row.tier)),
-    plain_column("waited_for", Text, |row| detail(row, |details| text(&details.waited_for))),
+    plain_column("free_attempts", Number, FieldSet::of_details(&[detail::FREE_ATTEMPTS]), |row| {
+        detail(row, |details| number(details.free_attempts.into()))
+    }),
+    plain_column("asked_model", Text, FieldSet::of_details(&[detail::ASKED_MODEL]), |row| {
+        detail(row, |details| text(&details.asked_model))
+    }),
+    plain_column("attempts", Json, FieldSet::of_details(&[detail::ATTEMPTS]), |row| detail(row, attempts)),
+    plain_column(MARKS, Text, FieldSet::of_details(&[detail::MARKS]), |row| detail(row, marks)),
+    plain_column("duration_ms", Number, TIMES, duration),
+    plain_column("waited_ms", Number, FieldSet::of_details(&[detail::WAITED_MS]), |row| {
+        detail(row, |details| number(details.waited_ms))
+    }),
+    plain_column("ran_ms", Number, OUTCOME_FIELDS.and(TIMES), |row| {
+        row.ran_ms().map_or(Value::None, |ms| Value::Number(ms.into()))
+    }),
+    groupable_column("tier", Text, FieldSet::of(&[field::TIER]), |row| text(&row.tier)),
+    plain_column("waited_for", Text, FieldSet::of_details(&[detail::WAITED_FOR]), |row| {
+        detail(row, |details| text(&details.waited_for))
+    }),
 ];
 
 /// Columns that only filters have, since a row shows their parts.
 const FILTER_COLUMNS: &[Column] = &[
-    plain_column("total_ms", Number, add_up_time),
-    plain_column("request_failed", Number, |row| Value::Number(row.is_failed_request().into())),
+    plain_column("total_ms", Number, OUTCOME_FIELDS.and(TIMES), add_up_time),
+    plain_column("request_failed", Number, OUTCOME_FIELDS, |row| {
+        Value::Number(row.is_failed_request().into())
+    }),
 ];
 
 /// A column or a label.
@@ -436,6 +500,11 @@ impl Field {
     /// What it holds.
     pub fn kind(&self) -> ColumnType {
         if let Field::Column(column) = self { column.kind } else { Text }
+    }
+
+    /// See [`Column::fields`].
+    pub fn stored_fields(&self) -> FieldSet {
+        if let Field::Column(column) = self { column.fields } else { FieldSet::of(&[field::LABELS]) }
     }
 
     /// See [`Column::groups`].

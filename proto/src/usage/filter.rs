@@ -6,7 +6,7 @@ use holdfast_ledger::ids::{TenantId, UserId};
 use jiff::Timestamp;
 
 use super::columns::MARKS;
-use super::{ColumnType, Field, Value, kind_name};
+use super::{ColumnType, Field, FieldSet, Value, field, kind_name};
 use crate::field::FieldError;
 use crate::money::read_decimal;
 use crate::v1::usage_filter::Test;
@@ -167,6 +167,12 @@ impl Selector {
     pub fn admits(&self, row: &v1::UsageRow) -> bool {
         self.subjects.as_ref().is_none_or(|subjects| subjects.contains_row(row))
             && self.conditions.iter().all(|condition| condition.matches(row))
+    }
+
+    /// The stored fields that decide whether a row passes. There are none if all rows pass.
+    pub fn stored_fields(&self) -> FieldSet {
+        let of_subjects = self.subjects.as_ref().map(|_| FieldSet::of(&[field::TENANT, field::USER]));
+        self.conditions.iter().map(|condition| condition.field.stored_fields()).chain(of_subjects).collect()
     }
 
     /// Whether the filters use only columns by which reports can group. Then they can be applied to stored sums instead

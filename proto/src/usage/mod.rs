@@ -7,6 +7,7 @@ mod columns;
 mod coverage;
 mod details;
 pub mod export;
+mod fields;
 mod filter;
 mod json;
 mod lines;
@@ -17,10 +18,14 @@ mod sums;
 
 pub use arithmetic::*;
 pub use balances::BalanceCheck;
-pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, adjusted, kind_name, kind_of_row};
+pub use columns::{
+    BOOKINGS, COLUMNS, Column, ColumnType, Field, KIND_OF_ROW, OUTCOME_FIELDS, Value, adjusted, kind_name,
+    kind_of_row,
+};
 pub use coverage::Coverage;
 pub use details::{CLASSES, GUESSED_PRICE, billed, check_details, cost_of, details, priced, read_details};
 pub(crate) use details::{decode_details, optional_details};
+pub use fields::{FieldSet, ROW_NESTING, detail, field};
 pub use filter::{FILTER_VALUES_MAX, Selector, is, parse_filter};
 pub use holdfast_ledger::Details;
 pub use json::{UsageRow, put_row_json, row_json};
@@ -29,9 +34,9 @@ pub use reversal::{
     REVERSAL, Refundable, find_refundable, is_reversal, list_booking_ids, reversal_of, split_bookings,
     sum_refundable,
 };
-pub use row::{RowContext, history_event, put_row, put_tier, read_row, read_statement};
+pub use row::{RowContext, history_event, put_row, put_row_of_book, read_row, read_statement};
 pub use runs::{FULL_CEILING, NO_PRICE, OUTAGE};
-pub use sums::{RowSummary, SUMS, Sums};
+pub use sums::{FIRST_CLASS, FIRST_UNIT, REFUSED_COUNT, ROW_COUNT, SUMS, Sums};
 
 /// The periods by which a report can group, with the formats of their values.
 pub const PERIODS: [(&str, &str); 4] =

@@ -1,5 +1,5 @@
-//! Writes and reads a row of the usage record as nodes store it on disk. This is a protobuf `UsageRow` without its
-//! number, and with `legs` and `receipt` as its last fields.
+//! Writes and reads a row of the usage record as nodes store it. This is a protobuf `UsageRow` without its
+//! number, and with `legs` and `receipt` as its last fields. A node's `FieldWriter` sorts its fields into columns.
 //!
 //! `REFUND_EFFECTS`, `SPENT_ALERTS` and `LOST_MARKS` are rules versions: a row's format changes only with that version, so that nodes
 //! of different releases store the same bytes.
@@ -22,54 +22,19 @@ use holdfast_ledger::usage::reversal::Reverse;
 use holdfast_ledger::usage::{Booking, BookingKind, Content, Row, RowLeg, Who};
 use holdfast_ledger::{Amounts, Book, Unit};
 use prost::Message;
-use prost::encoding::{fixed64, message};
 
 use super::cost_of;
+use super::fields::{DETAILS_NESTING, field};
 use super::runs::name_reason;
 use crate::convert::events::encode_event;
 use crate::convert::labels::put_labels;
 use crate::fast::{Detail, put_receipt};
 use crate::field::{FieldError, required};
-use crate::raw_fields::{Fields, put_amounts, put_bytes, put_message, put_number, put_optional_number};
+use crate::field_writer::{FieldWriter, Nesting};
+use crate::raw_fields::{Fields, put_number};
 use crate::records::account::{named_columns, named_columns_mut};
 use crate::v1::{self, UsageKind};
 use crate::words::{Word, word};
-
-/// The numbers of the fields of a `UsageRow`.
-pub(super) mod field {
-    pub const KIND: u32 = 1;
-    pub const TENANT: u32 = 2;
-    pub const USER: u32 = 3;
-    pub const LABELS: u32 = 4;
-    pub const ROUTE: u32 = 5;
-    pub const MODEL: u32 = 6;
-    pub const REGION: u32 = 7;
-    pub const CURRENCY: u32 = 8;
-    pub const SHADOW: u32 = 9;
-    pub const USED: u32 = 10;
-    pub const RETURNED: u32 = 11;
-    pub const DETAILS: u32 = 12;
-    pub const LEGS: u32 = 13;
-    pub const RECEIPT: u32 = 14;
-    pub const AT_MS: u32 = 15;
-    pub const RECORD: u32 = 17;
-    pub const REVISION: u32 = 18;
-    pub const ID: u32 = 19;
-    pub const STARTED_AT_MS: u32 = 20;
-    pub const ENDED_AT_MS: u32 = 21;
-    pub const GENERATION: u32 = 22;
-    pub const GATEWAY: u32 = 23;
-    pub const SHARD: u32 = 24;
-    pub const ACTOR: u32 = 25;
-    pub const LIMIT: u32 = 26;
-    pub const REASON: u32 = 27;
-    pub const REFUSED: u32 = 28;
-    pub const DISPUTED: u32 = 29;
-    pub const EVENT: u32 = 30;
-    pub const STATEMENT: u32 = 31;
-    pub const REVERSAL: u32 = 32;
-    pub const TIER: u32 = 33;
-}
 
 /// What the rows of one entry have in common.
 #[derive(Clone, Copy, Debug)]
@@ -85,29 +50,29 @@ pub struct RowContext<'a> {
 }
 
 #[inline]
-fn put_text(out: &mut Vec<u8>, field: u32, text: Option<&str>) {
+fn put_text(out: &mut impl FieldWriter, field: u32, text: Option<&str>) {
     if let Some(text) = text {
-        put_bytes(out, field, text.as_bytes());
+        out.put_bytes(field, text.as_bytes());
     }
 }
 
 #[inline]
-fn put_amounts_if_any(out: &mut Vec<u8>, field: u32, amounts: &Amounts) {
+fn put_amounts_if_any(out: &mut impl FieldWriter, field: u32, amounts: &Amounts) {
     if !amounts.is_empty() {
-        put_amounts(out, field, amounts);
+        out.put_amounts(field, amounts);
     }
 }
 
 /// Appends a row in the format of `rules_version`. `reversal` is the row's refund command, from `Rows::reversal`.
 pub fn put_row(
-    out: &mut Vec<u8>,
+    out: &mut impl FieldWriter,
     row: &Row,
     reversal: Option<&Reverse>,
     rules_version: u32,
     context: &RowContext<'_>,
 ) {
     let Row { number: _, revision, content, change, legs, details } = row;
-    fixed64::encode(field::RECORD, &context.record, out);
+    out.put_fixed64(field::RECORD, context.record);
     put_number(out, field::AT_MS, context.at_ms);
     put_number(out, field::REVISION, *revision);
     put_number(out, field::REVERSAL, (reversal.is_some() && rules_version >= REFUND_EFFECTS).into());
@@ -129,21 +94,21 @@ pub fn put_row(
     );
     put_amounts_if_any(out, field::RETURNED, &change.returned);
     if !details.is_empty() {
-        put_bytes(out, field::DETAILS, details.as_bytes());
+        out.put_encoded(field::DETAILS, details.as_bytes(), DETAILS_NESTING);
     } else if rules_version >= LOST_MARKS && is_settled_as_held(content) {
         let lost = v1::UsageDetails { marks: vec!["lost".to_owned()], ..Default::default() };
-        message::encode(field::DETAILS, &lost, out);
+        out.put_generated(field::DETAILS, &lost, DETAILS_NESTING);
     }
     for leg in &context.legs[legs.clone()] {
-        put_message(out, field::LEGS, |out| put_leg(out, leg));
+        out.put_message(field::LEGS, |out| put_leg(out, leg));
     }
     if let Content::Ended(receipt) = content {
-        put_message(out, field::RECEIPT, |out| put_receipt(out, receipt, Detail::Whole));
+        out.put_message(field::RECEIPT, |out| put_receipt(out, receipt, Detail::Whole));
     }
 }
 
-/// Appends the tier of the row's tenant. Call it before [`put_row`], with the book that has just made the row.
-pub fn put_tier(out: &mut Vec<u8>, row: &Row, book: &Book) {
+/// Appends a row that the book has just made, with the tier of its tenant.
+pub fn put_row_of_book(out: &mut impl FieldWriter, row: &Row, book: &Book, context: &RowContext<'_>) {
     let tenant = match &row.content {
         _ if book.rules_version() < TIERS_IN_ROWS => None,
         Content::Ended(receipt) => Some(&receipt.hold.subject.tenant),
@@ -151,6 +116,7 @@ pub fn put_tier(out: &mut Vec<u8>, row: &Row, book: &Book) {
         Content::Beginning { .. } | Content::Event(_) | Content::Statement(_) => None,
     };
     put_text(out, field::TIER, tenant.and_then(|tenant| book.plan_tier_of(tenant)).map(|tier| tier.as_str()));
+    put_row(out, row, book.rows().reversal(row), book.rules_version(), context);
 }
 
 /// Whether the ledger itself has settled a reservation, because nobody reported its end.
@@ -159,7 +125,7 @@ fn is_settled_as_held(content: &Content) -> bool {
     receipt.extras.as_deref().is_some_and(|extras| extras.settled_as_held) && receipt.correction().is_none()
 }
 
-fn put_event(out: &mut Vec<u8>, event: &Event, rules_version: u32) {
+fn put_event(out: &mut impl FieldWriter, event: &Event, rules_version: u32) {
     let kind = &event.kind;
     let mut event = history_event(event);
     // Before `SPENT_ALERTS`, the text must also name the degraded tier, as it does on nodes of earlier
@@ -173,7 +139,7 @@ fn put_event(out: &mut Vec<u8>, event: &Event, rules_version: u32) {
     for (field, name) in [(field::TENANT, &event.tenant), (field::USER, &event.user)] {
         put_text(out, field, Some(name.as_str()).filter(|name| !name.is_empty()));
     }
-    message::encode(field::EVENT, &event, out);
+    out.put_generated(field::EVENT, &event, Nesting::FLAT);
 }
 
 /// The cost of a request for which no limit counts money, if a gateway has priced it by the plan.
@@ -208,7 +174,7 @@ fn receipt_kind(receipt: &Receipt) -> UsageKind {
     }
 }
 
-fn put_ending(out: &mut Vec<u8>, receipt: &Receipt, context: &RowContext<'_>) {
+fn put_ending(out: &mut impl FieldWriter, receipt: &Receipt, context: &RowContext<'_>) {
     let subject = &receipt.hold.subject;
     let named = receipt.hold.named();
     put_number(out, field::KIND, receipt_kind(receipt) as u64);
@@ -221,7 +187,7 @@ fn put_ending(out: &mut Vec<u8>, receipt: &Receipt, context: &RowContext<'_>) {
     put_text(out, field::CURRENCY, context.currency);
     put_number(out, field::SHADOW, receipt.shadow.is_some().into());
     put_number(out, field::GENERATION, receipt.generation);
-    put_bytes(out, field::ID, &receipt.id.text());
+    out.put_id(field::ID, receipt.id);
     put_number(out, field::STARTED_AT_MS, receipt.started_at_ms.unwrap_or(0));
     put_number(out, field::ENDED_AT_MS, receipt.ended_at_ms.unwrap_or(0));
     let Some(extras) = receipt.extras.as_deref() else { return };
@@ -235,7 +201,12 @@ fn put_ending(out: &mut Vec<u8>, receipt: &Receipt, context: &RowContext<'_>) {
     }
 }
 
-fn put_booking(out: &mut Vec<u8>, booking: &Booking, reversal: Option<&Reverse>, context: &RowContext<'_>) {
+fn put_booking(
+    out: &mut impl FieldWriter,
+    booking: &Booking,
+    reversal: Option<&Reverse>,
+    context: &RowContext<'_>,
+) {
     let Booking { kind, id, who: Who { tenant, user, labels, route, model, region }, gateway, generation } =
         booking;
     let mut currency = context.currency;
@@ -264,13 +235,13 @@ fn put_booking(out: &mut Vec<u8>, booking: &Booking, reversal: Option<&Reverse>,
             put_number(out, field::STARTED_AT_MS, *started_at_ms);
             put_number(out, field::ENDED_AT_MS, *ended_at_ms);
             if let Some(shard) = shard {
-                put_bytes(out, field::SHARD, &shard.text());
+                out.put_bytes(field::SHARD, &shard.text());
             }
             if shard.is_some() { UsageKind::ShardRun } else { UsageKind::OpenRun }
         }
         BookingKind::Shard => {
             if let Some(id) = id {
-                put_bytes(out, field::SHARD, &id.text());
+                out.put_bytes(field::SHARD, &id.text());
             }
             UsageKind::Shard
         }
@@ -294,12 +265,12 @@ fn put_booking(out: &mut Vec<u8>, booking: &Booking, reversal: Option<&Reverse>,
     put_text(out, field::GATEWAY, gateway.as_ref().map(|name| name.as_str()));
     put_number(out, field::GENERATION, *generation);
     if let Some(id) = id {
-        put_bytes(out, field::ID, &id.text());
+        out.put_id(field::ID, *id);
     }
 }
 
 /// The generated code would write the columns in the order of a hash map.
-fn put_statement(out: &mut Vec<u8>, statement: &Statement) {
+fn put_statement(out: &mut impl FieldWriter, statement: &Statement) {
     let Statement { lineage, unit, generation, epoch_start_ms, columns, at_ms: _ } = statement;
     let shadow = u64::from(lineage.lane == Lane::Shadow);
     put_number(out, field::KIND, UsageKind::Statement as u64);
@@ -307,26 +278,26 @@ fn put_statement(out: &mut Vec<u8>, statement: &Statement) {
     put_text(out, field::USER, lineage.user.as_ref().map(|name| name.as_str()));
     put_text(out, field::LIMIT, Some(lineage.limit.as_str()));
     put_number(out, field::SHADOW, shadow);
-    put_message(out, field::STATEMENT, |out| {
-        put_message(out, 1, |out| put_subject(out, lineage));
+    out.put_message(field::STATEMENT, |out| {
+        out.put_message(1, |out| put_subject(out, lineage));
         put_number(out, 2, shadow);
         put_number(out, 3, unit.number() as u64);
         put_number(out, 4, *generation);
         if let Some(start_ms) = epoch_start_ms {
-            put_optional_number(out, 5, *start_ms);
+            out.put_varint(5, *start_ms);
         }
         for (name, sum) in named_columns(columns).into_iter().filter(|(_, sum)| *sum != 0) {
-            put_message(out, 6, |out| {
-                put_bytes(out, 1, name.as_bytes());
-                put_bytes(out, 2, sum.to_string().as_bytes());
+            out.put_message(6, |out| {
+                out.put_bytes(1, name.as_bytes());
+                out.put_bytes(2, sum.to_string().as_bytes());
             });
         }
     });
 }
 
 /// The fields of a `LimitSubject`.
-fn put_subject(out: &mut Vec<u8>, lineage: &LineageId) {
-    put_bytes(out, 1, lineage.limit.as_str().as_bytes());
+fn put_subject(out: &mut impl FieldWriter, lineage: &LineageId) {
+    out.put_bytes(1, lineage.limit.as_str().as_bytes());
     put_text(out, 2, lineage.tenant.as_ref().map(|name| name.as_str()));
     put_text(out, 3, lineage.user.as_ref().map(|name| name.as_str()));
     // Fields 4 to 6: route, model and region.
@@ -334,17 +305,17 @@ fn put_subject(out: &mut Vec<u8>, lineage: &LineageId) {
         put_text(out, field, name);
     }
     for (name, value) in lineage.each_label() {
-        put_message(out, 7, |out| {
-            put_bytes(out, 1, name.as_bytes());
-            put_bytes(out, 2, value.as_bytes());
+        out.put_message(7, |out| {
+            out.put_bytes(1, name.as_bytes());
+            out.put_bytes(2, value.as_bytes());
         });
     }
 }
 
-fn put_leg(out: &mut Vec<u8>, leg: &RowLeg) {
+fn put_leg(out: &mut impl FieldWriter, leg: &RowLeg) {
     let RowLeg { lineage, unit, epoch_start_ms, generation, change, balance, to_shard, from_shard, withheld } =
         leg;
-    put_message(out, 1, |out| put_subject(out, lineage));
+    out.put_message(1, |out| put_subject(out, lineage));
     put_number(out, 2, unit.number() as u64);
     put_number(out, 3, *epoch_start_ms);
     put_number(out, 4, *generation);
@@ -354,7 +325,7 @@ fn put_leg(out: &mut Vec<u8>, leg: &RowLeg) {
     put_number(out, 8, *to_shard);
     put_number(out, 9, *from_shard);
     if let Some(withheld) = withheld {
-        prost::encoding::uint64::encode(10, withheld, out);
+        out.put_varint(10, *withheld);
     }
 }
 

@@ -5,14 +5,18 @@
 //! of numbers that this member lacks.
 
 mod block;
+mod compression;
 mod index;
 mod index_files;
+mod messages;
 mod ranges;
 mod segment;
 mod segments;
+mod table;
 
-pub use block::Block;
+pub use block::{Block, Format, RowMessages};
 pub use index::{Tree, UsageIndex};
 pub use ranges::{Numbers, without};
 pub(crate) use segments::intact_blocks;
 pub use segments::{Appender, SegmentBounds, Segments};
+pub use table::{Cell, Groups, RowWriter, View};

@@ -302,11 +302,7 @@ impl Appender {
     pub fn append(&mut self, block: &Block) -> io::Result<bool> {
         let missing = self.segments.missing(block.numbers());
         for numbers in &missing {
-            if *numbers == block.numbers() {
-                self.write(block)?
-            } else {
-                self.write(&block.part(numbers.clone()))?
-            }
+            self.write(&block.part(numbers.clone())?)?;
         }
         Ok(!missing.is_empty())
     }

@@ -5,16 +5,27 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_proto::usage::read_row;
+use holdfast_proto::usage::{FieldSet, OUTCOME_FIELDS, detail, field, read_row};
 use holdfast_proto::v1::UsageKind;
 use holdfast_proto::{Failure, v1};
 
 use super::reading::Selection;
 use crate::api::Context;
 use crate::limits::{USAGE_PAGE_ROWS_MAX, USAGE_PAGE_TIME};
-use crate::usage::{Needle, Scan};
+use crate::storage::usage::Block;
+use crate::usage::{RowsError, Scan};
 
 const MINUTE_MS: u64 = 60_000;
+
+/// The fields in which most rows of a block are equal, so that they are decoded once.
+const COMMON_FIELDS: FieldSet = OUTCOME_FIELDS
+    .and(FieldSet::of(&[field::SHADOW, field::MODEL]))
+    .and(FieldSet::of_details(&[detail::MODEL]));
+/// The numbers that are read for each row.
+const OWN_FIELDS: [u32; 4] = [field::AT_MS, field::STARTED_AT_MS, field::ENDED_AT_MS, field::REFUSED];
+
+/// By their start in ms, and their model.
+type Intervals = BTreeMap<(u64, String), v1::ActivityInterval>;
 
 pub(super) async fn read_page(
     cx: &Arc<Context>,
@@ -26,23 +37,18 @@ pub(super) async fn read_page(
     cx.read_record(tenant.as_ref(), move |cx, reader| {
         let numbers = reader.kept_between(from_ms, until_ms)?;
         let start = after.saturating_add(1).clamp(numbers.start, numbers.end);
-        let mut scan = Scan::of(start..numbers.end, Needle::of(&selector));
-        let mut intervals: BTreeMap<(u64, String), v1::ActivityInterval> = BTreeMap::new();
-        let mut visit = |number, bytes: &[u8]| {
-            let row = read_row(bytes, number, false)?;
-            if (row.is_request() || is_refusal(&row) || is_other_failure(&row)) && selector.admits(&row) {
-                let start_ms = row.at_ms - row.at_ms % interval_ms;
-                let make_key =
-                    |model: &str| (start_ms, if by_model { model.to_owned() } else { String::new() });
-                count_row(intervals.entry(make_key(find_model(&row))).or_default(), &row);
-                if row.is_request() {
-                    add_times(intervals.entry(make_key(find_first_model(&row))).or_default(), &row);
-                }
-            }
-            Ok(intervals.len() < USAGE_PAGE_ROWS_MAX)
-        };
+        let mut scan = Scan::of(start..numbers.end, &selector);
+        let mut intervals = Intervals::new();
         let began = Instant::now();
-        while reader.step(&mut scan, &mut visit)? && began.elapsed() < USAGE_PAGE_TIME {}
+        // A page has at least one block, however slow the node is.
+        while !scan.numbers.is_empty() {
+            if let Some(block) = reader.next_block(&mut scan)? {
+                add_block(&mut intervals, &block, &mut scan, interval_ms, by_model)?;
+            }
+            if intervals.len() >= USAGE_PAGE_ROWS_MAX || began.elapsed() >= USAGE_PAGE_TIME {
+                break;
+            }
+        }
 
         let named = intervals.into_iter().map(|((start_ms, model), sums)| v1::ActivityInterval {
             start_ms,
@@ -59,6 +65,41 @@ pub(super) async fn read_page(
         })
     })
     .await
+}
+
+/// Adds the rows that a scan selects in a block, until the page is full.
+fn add_block(
+    intervals: &mut Intervals,
+    block: &Block,
+    scan: &mut Scan,
+    interval_ms: u64,
+    by_model: bool,
+) -> Result<(), RowsError> {
+    let numbers = scan.select_rows(block)?;
+    let [common, own] = block.views([COMMON_FIELDS, FieldSet::of(&OWN_FIELDS)])?;
+    let groups = common.group(&numbers);
+    let mut bytes = Vec::new();
+    let decode = |first: u64| read_row(common.encode_row(first, &mut bytes), first, true);
+    let mut rows: Vec<v1::UsageRow> = groups.firsts.into_iter().map(decode).collect::<Result<_, _>>()?;
+    for (number, group) in numbers.into_iter().zip(groups.of_rows) {
+        let row = &mut rows[group as usize];
+        [row.at_ms, row.started_at_ms, row.ended_at_ms, row.refused] =
+            OWN_FIELDS.map(|field| own.value(number, field));
+        let start_ms = row.at_ms - row.at_ms % interval_ms;
+        let make_key = |model: &str| (start_ms, if by_model { model.to_owned() } else { String::new() });
+        if row.is_request() || is_refusal(row) || is_other_failure(row) {
+            count_row(intervals.entry(make_key(find_model(row))).or_default(), row);
+        }
+        if row.is_request() {
+            add_times(intervals.entry(make_key(find_first_model(row))).or_default(), row);
+        }
+        if intervals.len() >= USAGE_PAGE_ROWS_MAX {
+            scan.advance_past(number..number + 1);
+            return Ok(());
+        }
+    }
+    scan.advance_past(block.numbers());
+    Ok(())
 }
 
 fn is_refusal(row: &v1::UsageRow) -> bool {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::ids::{ReservationId, TenantId};
 use holdfast_ledger::limits::ID_AHEAD_MS;
-use holdfast_proto::usage::{Selector, is, read_row};
+use holdfast_proto::usage::{FieldSet, Selector, is, read_row};
 use holdfast_proto::v1::history_entry::What;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use prost::Message;
@@ -16,7 +16,7 @@ use crate::api::{Context, fields};
 use crate::history;
 use crate::storage::history::{HistoryArchive, HistoryError};
 use crate::storage::limits::{HISTORY_PAGE_BYTES_MAX, HISTORY_PAGE_RECORDS_MAX};
-use crate::usage::{Needle, Reader, Scan};
+use crate::usage::{Reader, Scan};
 
 pub(crate) struct HistoryService {
     pub(crate) cx: Arc<Context>,
@@ -118,13 +118,9 @@ impl Query {
             Subject::Tenant(tenant) => is("tenant", [tenant.as_str()]),
         }])?;
         let start = reader.search(|row| row.revision >= self.from_revision && row.at_ms >= self.since_ms)?;
-        let mut scan = Scan::of(start..reader.kept.end, Needle::of(&selector));
+        let mut scan = Scan::of(start..reader.kept.end, &selector);
         let mut bytes = answer.encoded_len();
         let mut take = |number: u64, stored: &[u8]| {
-            // The last argument of `read_row` says whether to decode the whole row. The filter needs only a part.
-            if !selector.admits(&read_row(stored, number, false)?) {
-                return Ok(true);
-            }
             let v1::UsageRow { revision, at_ms, receipt, event, statement, .. } =
                 read_row(stored, number, true)?;
             let what = receipt.map(What::Ended).or(event.map(What::Event)).or(statement.map(What::Statement));
@@ -144,7 +140,7 @@ impl Query {
             }
             Ok(!answer.more)
         };
-        while reader.step(&mut scan, &mut take)? {}
+        while reader.step(&mut scan, FieldSet::ALL, &mut take)? {}
         Ok(())
     }
 

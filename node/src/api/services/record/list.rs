@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::stream::{Stream, unfold};
-use holdfast_proto::usage::read_row;
+use holdfast_proto::usage::{FieldSet, read_row};
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tonic::Status;
 
@@ -14,7 +14,7 @@ use super::turns::share_owner;
 use crate::api::{Context, failures};
 use crate::limits::{PAGE_BYTES_MAX, USAGE_FOLLOW_POLL, USAGE_PAGE_ROWS_MAX, USAGE_PAGE_TIME};
 use crate::storage::usage::Numbers;
-use crate::usage::{Needle, Reader, RowsError, Scan};
+use crate::usage::{Reader, RowsError, Scan};
 
 /// A checked request for rows, without its cursor.
 pub(super) struct RowQuery {
@@ -144,8 +144,7 @@ impl RowQuery {
         let coverage =
             Some(v1::UsageCoverage { rows_in_gaps: reader.count_in_accepted_gaps(&numbers), ..coverage });
 
-        let mut scan =
-            Scan { numbers: numbers.clone(), newest_first: self.newest_first, needles: Needle::of(selector) };
+        let mut scan = Scan { newest_first: self.newest_first, ..Scan::of(numbers.clone(), selector) };
         let rows = self.scan_page(reader, &mut scan, &numbers)?;
 
         // The next cursor names the last scanned row, even if the selection has left that row out.
@@ -165,25 +164,24 @@ impl RowQuery {
         scan: &mut Scan,
         numbers: &Numbers,
     ) -> Result<Vec<v1::UsageRow>, ReadFailure> {
-        let Selection { selector, tenant, .. } = &self.selection;
+        let tenant = &self.selection.tenant;
+        let fields = if self.whole { FieldSet::ALL } else { FieldSet::BRIEF };
         let mut rows = Vec::new();
         let mut bytes = 0;
         let began = Instant::now();
         let mut take = |number: u64, stored: &[u8]| {
             let mut row = read_row(stored, number, self.whole)?;
-            if selector.admits(&row) {
-                // A leg is the part of a booking on one limit. A tenant gets no legs of shared limits, because their
-                // balances reveal what other tenants use.
-                row.legs.retain(|leg| {
-                    tenant.is_none() || leg.subject.as_ref().is_some_and(|subject| subject.tenant.is_some())
-                });
-                bytes += stored.len();
-                rows.push(row);
-            }
+            // A leg is the part of a booking on one limit. A tenant gets no legs of shared limits, because their
+            // balances reveal what other tenants use.
+            row.legs.retain(|leg| {
+                tenant.is_none() || leg.subject.as_ref().is_some_and(|subject| subject.tenant.is_some())
+            });
+            bytes += stored.len();
+            rows.push(row);
             Ok(rows.len() < self.rows_max && bytes < PAGE_BYTES_MAX)
         };
         loop {
-            match reader.step(scan, &mut take) {
+            match reader.step(scan, fields, &mut take) {
                 Ok(true) if began.elapsed() < USAGE_PAGE_TIME => {}
                 // Returns the rows before the error. The error comes again with the next page, which another member may
                 // be able to answer.

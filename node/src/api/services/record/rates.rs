@@ -12,7 +12,7 @@ use holdfast_ledger::ids::{TenantId, UserId};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::plan::{CLASSES, OtherNames, Plan, TokenWeights};
 use holdfast_ledger::unit::Unit;
-use holdfast_proto::usage::{Selector, is, read_row};
+use holdfast_proto::usage::{FieldSet, Selector, is, read_row};
 use holdfast_proto::{Failure, FieldError, v1};
 use tonic::Request;
 
@@ -189,10 +189,10 @@ impl RateList {
     ) -> Result<u64, RowsError> {
         let numbers = reader.kept_between(self.at_ms.saturating_sub(RATE_WINDOW_MS), 0)?;
         let start = numbers.start.max(numbers.end.saturating_sub(RATE_ROWS_MAX));
-        let mut scan = Scan { newest_first: true, ..Scan::of(start..numbers.end, Vec::new()) };
+        let mut scan = Scan { newest_first: true, ..Scan::of_all(start..numbers.end) };
         let mut oldest_ms = self.at_ms;
         loop {
-            let step = reader.step(&mut scan, |number, bytes| {
+            let step = reader.step(&mut scan, FieldSet::ALL, |number, bytes| {
                 let row = read_row(bytes, number, true)?;
                 oldest_ms = row.at_ms;
                 if row.is_request() && selector.admits(&row) {

@@ -15,7 +15,7 @@ use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::convert::labels::{encode_labels, subject_flags, tenant_flag};
 use holdfast_proto::json::words::{argument, grouped_wide, with_currency};
 use holdfast_proto::usage::{
-    Selector, find_refundable, is, list_booking_ids, read_row, reversal_of, split_bookings,
+    FieldSet, Selector, find_refundable, is, list_booking_ids, read_row, reversal_of, split_bookings,
 };
 use holdfast_proto::{ErrorReason, Failure, v1};
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ use tonic::Request;
 
 use super::reading::ReadFailure;
 use crate::api::{Context, deadline, failures, fields};
-use crate::usage::{Needle, Reader, Scan};
+use crate::usage::{Reader, Scan};
 
 /// The ledger refuses the command if the booking has changed since its rows were read. That can happen three times: the
 /// booking is corrected, a dispute is opened, and the dispute is decided.
@@ -190,14 +190,11 @@ fn read_booking_rows(
     last_row: u64,
 ) -> Result<Vec<v1::UsageRow>, ReadFailure> {
     reader.accepted.clear();
-    let ids = list_booking_ids(id);
     let mut rows = Vec::new();
     let first = reader.search_time(id.time_ms().saturating_sub(ID_AHEAD_MS))?;
-    let mut scan = Scan::of(first..last_row + 1, Needle::of(&Selector::new(&[is("id", &ids)])?));
-    while reader.step(&mut scan, |number, stored| {
-        if ids.contains(&read_row(stored, number, false)?.id) {
-            rows.push(read_row(stored, number, true)?);
-        }
+    let mut scan = Scan::of(first..last_row + 1, &Selector::new(&[is("id", list_booking_ids(id))])?);
+    while reader.step(&mut scan, FieldSet::ALL, |number, stored| {
+        rows.push(read_row(stored, number, true)?);
         Ok(true)
     })? {}
     Ok(rows)

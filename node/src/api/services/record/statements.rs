@@ -7,8 +7,7 @@ use holdfast_ledger::ids::{TenantId, UserId};
 use holdfast_ledger::query::QuerySubject;
 use holdfast_ledger::{EpochStatement, Labels};
 use holdfast_proto::Failure;
-use holdfast_proto::usage::{RowSummary, read_row, read_statement};
-use holdfast_proto::v1::UsageKind;
+use holdfast_proto::usage::{FieldSet, Selector, field, is, read_row, read_statement};
 
 use crate::api::services::cursors::StatementCursor;
 use crate::api::{Context, access};
@@ -48,32 +47,26 @@ impl Context {
             // Add the statements of the usage record. In its rows, an empty name means no tenant or no user.
             let tenant = tenant.as_ref().map_or("", TenantId::as_str);
             let user = user.as_ref().map_or("", UserId::as_str);
-            let mut scan = Scan::of(1..last_row + 1, vec![Needle::of_statements(tenant, user)]);
-            let mut key = Vec::new();
+            let filters = [is("kind", ["statement"]), is("tenant", [tenant]), is("user", ["", user])];
+            let needles = vec![Needle::of_statements(tenant, user)];
+            let mut scan = Scan { needles, ..Scan::of(1..last_row + 1, &Selector::new(&filters)?) };
+            let fields = FieldSet::of(&[field::AT_MS, field::STATEMENT]);
             let mut add_if_wanted = |number: u64, bytes: &[u8]| {
-                let row = RowSummary::of(bytes, &mut key)?;
-                if row.kind == UsageKind::Statement as i32
-                    && row.tenant == tenant.as_bytes()
-                    && [b"", user.as_bytes()].contains(&row.user)
-                {
-                    let statement = read_statement(
-                        &read_row(bytes, number, false)?.statement.unwrap_or_default(),
-                        row.at_ms,
-                    )?;
-                    let cursor = StatementCursor {
-                        lineage: Arc::clone(&statement.lineage),
-                        epoch_start_ms: statement.epoch_start_ms.unwrap_or(0),
-                    };
-                    if is_wanted(cursor) {
-                        draft.add(&statement);
-                        draft.truncate(USAGE_STATEMENTS_MAX);
-                    }
+                let row = read_row(bytes, number, false)?;
+                let statement = read_statement(&row.statement.unwrap_or_default(), row.at_ms)?;
+                let cursor = StatementCursor {
+                    lineage: Arc::clone(&statement.lineage),
+                    epoch_start_ms: statement.epoch_start_ms.unwrap_or(0),
+                };
+                if is_wanted(cursor) {
+                    draft.add(&statement);
+                    draft.truncate(USAGE_STATEMENTS_MAX);
                 }
                 Ok(true)
             };
             loop {
                 // The scan skips rows that are removed or missing.
-                scan.numbers.start = match reader.step(&mut scan, &mut add_if_wanted) {
+                scan.numbers.start = match reader.step(&mut scan, fields, &mut add_if_wanted) {
                     Ok(true) => continue,
                     Ok(false) => break,
                     Err(RowsError::Gone(first_kept)) => first_kept,
