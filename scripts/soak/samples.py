@@ -21,13 +21,13 @@ JOURNAL_BYTES_MAX = 17 * MIB
 
 
 def classify_file(relative: pathlib.Path) -> str:
-    if relative.parts[0] == "usage":
+    if relative.parts[0] in ("usage", "usage-sums"):
         return USAGE_RECORD
     if relative.parts[0] == "usage-index":
         return USAGE_INDEX
     if relative == pathlib.Path("journal/entries.log"):
         return JOURNAL
-    if relative.suffix == ".rows":
+    if relative.suffix in (".rows", ".sums"):
         return USAGE_BACKUP
     return Resource.DISK
 

@@ -35,10 +35,20 @@ limits:
 
 pub type Error = Box<dyn std::error::Error>;
 
+/// The record in a directory. `bytes_max` is as in [`Retention`].
+pub fn open_record(dir: &Path, bytes_max: u64) -> Result<Arc<UsageRecord>, Error> {
+    let retention = Retention { bytes_max, ..Retention::default() };
+    Ok(Arc::new(UsageRecord::open(Arc::new(RealDisk::new(dir)?), "month", retention)?))
+}
+
 /// Applies `requests` requests of so many users, spread over 30 days. Users have 10 colleagues each, and use 4 models.
-pub fn month(dir: &Path, requests: u64, users: u64) -> Result<(Replica, Arc<UsageRecord>), Error> {
-    let record = Arc::new(UsageRecord::open(Arc::new(RealDisk::new(dir)?), "month", Retention::default())?);
-    let replica = Replica::new(Box::new(NoEffects), RULES_VERSION_MAX).with_record(Arc::clone(&record));
+pub fn month(
+    record: &Arc<UsageRecord>,
+    requests: u64,
+    users: u64,
+    rules_version: u32,
+) -> Result<Replica, Error> {
+    let replica = Replica::new(Box::new(NoEffects), RULES_VERSION_MAX).with_record(Arc::clone(record));
     let (plan, mut index, mut random) =
         (Arc::new(Plan::parse(PLAN).map_err(|errors| format!("{errors:?}"))?), 0, StdRng::seed_from_u64(1));
     let mut apply = |at_ms: u64, bounds: &[EpochBounds], commands: &[Command]| -> Result<(), Error> {
@@ -63,7 +73,7 @@ pub fn month(dir: &Path, requests: u64, users: u64) -> Result<(Replica, Arc<Usag
         plan: plan.clone(),
         actor: "ops".parse()?,
     };
-    let raise = Command::RaiseRules { rules_version: RULES_VERSION_MAX, actor: None };
+    let raise = Command::RaiseRules { rules_version, actor: None };
     apply(START_MS, &[], &[raise])?;
     apply(START_MS, &bounds.collect::<Vec<_>>(), &[Command::PublishPlan(publish)])?;
     for number in 0..requests {
@@ -75,7 +85,7 @@ pub fn month(dir: &Path, requests: u64, users: u64) -> Result<(Replica, Arc<Usag
         }
     }
     record.sync()?;
-    Ok((replica, record))
+    Ok(replica)
 }
 
 /// The commands of one request, as a gateway sends them.

@@ -22,6 +22,7 @@ mod restore;
 mod row_files;
 mod rows;
 mod send;
+mod sum_files;
 mod survivor;
 
 pub use begun::why_not_needed;

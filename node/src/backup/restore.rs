@@ -129,6 +129,11 @@ fn write_rows(
         Ok(())
     };
 
+    row_files.read_day_sums(|sums| record.day_sums.put(sums))?;
+    while let Some(sums) = blocks.as_mut().map_or(Ok(None), Blocks::next_day_sums)? {
+        record.day_sums.put(&sums)?;
+    }
+
     // First the rows in the backup file itself.
     while let Some(piece) = blocks.as_mut().map_or(Ok(None), Blocks::next)? {
         if let Piece::Rows(block) = piece {

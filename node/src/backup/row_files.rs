@@ -14,17 +14,19 @@ use super::folder::{Folder, escape_cluster_id, load_all_heads};
 use super::rows::Piece;
 use crate::limits::{BACKUP_ROW_FILE_BYTES, BACKUP_ROW_FILES_CHECKED};
 use crate::storage::disk::read_up_to;
-use crate::storage::usage::{Block, Numbers, intact_blocks, without};
+use crate::storage::usage::{Block, Numbers, intact_blocks, overlap, without};
 use crate::storage::{Disk, RealDisk, open_to_read};
 use crate::usage::UsageRecord;
 
 /// The last byte is the version of the format.
 const MAGIC: [u8; 4] = *b"HBR\x01";
 
+const ROWS_ENDING: &str = ".rows";
+
 /// The files for one backup. Every method waits for the disk.
 #[derive(Clone)]
 pub(crate) struct RowFiles {
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     prefix: String,
     record: u64,
     /// The rows that the backup needs.
@@ -43,7 +45,11 @@ impl RowFiles {
     }
 
     fn name(&self, rows: &Numbers) -> String {
-        format!("{}{:012}-{:012}.rows", self.prefix, rows.start, rows.end - 1)
+        self.name_with_ending(rows, ROWS_ENDING)
+    }
+
+    pub(super) fn name_with_ending(&self, rows: &Numbers, ending: &str) -> String {
+        format!("{}{:012}-{:012}{ending}", self.prefix, rows.start, rows.end - 1)
     }
 
     fn first_bytes(&self) -> Vec<u8> {
@@ -52,10 +58,14 @@ impl RowFiles {
 
     /// The row ranges in the names of the files, oldest first.
     fn list(&self) -> io::Result<Vec<Numbers>> {
+        self.list_with_ending(ROWS_ENDING)
+    }
+
+    pub(super) fn list_with_ending(&self, ending: &str) -> io::Result<Vec<Numbers>> {
         let rows_of = |name: &String| {
-            let (first, last) = name.strip_prefix(&self.prefix)?.strip_suffix(".rows")?.split_once('-')?;
+            let (first, last) = name.strip_prefix(&self.prefix)?.strip_suffix(ending)?.split_once('-')?;
             let rows = first.parse().ok()?..last.parse::<u64>().ok()?.checked_add(1)?;
-            (self.name(&rows) == *name).then_some(rows)
+            (self.name_with_ending(&rows, ending) == *name).then_some(rows)
         };
         Ok(RealDisk::new(&self.directory)?.list("")?.iter().filter_map(rows_of).collect())
     }
@@ -148,7 +158,7 @@ impl RowFiles {
                 }
             }
         }
-        Ok(())
+        self.write_day_sums(folder, record, free_bytes_min, should_stop)
     }
 
     /// The row ranges of the files. Reads a random sample of the files, and leaves out those that it finds damaged.
@@ -168,26 +178,26 @@ impl RowFiles {
     }
 
     /// Removes the files whose rows this node no longer keeps. A file stays if any backup in the directory needs it: an
-    /// older one, a renamed one, or one from a node that keeps rows longer.
-    pub(crate) fn prune(&self) -> io::Result<()> {
+    /// older one, a renamed one, or one from a node that keeps rows longer. Retention has ended for the time before `expired_before_ms`.
+    pub(crate) fn prune(&self, expired_before_ms: u64) -> io::Result<()> {
         let heads = load_all_heads(&self.directory)?.into_iter().filter_map(|(_, head)| head.ok());
         let needed = heads
             .filter(|head| head.record == self.record)
             .map(|head| RowFiles::new(&self.directory, &head).wanted);
         let needed = Vec::from_iter(needed);
-        let disk = RealDisk::new(&self.directory)?;
         for file in self.list()? {
             if file.end <= self.wanted.start && !needed.iter().any(|rows| overlap(rows, &file)) {
-                // Another node may do the same.
-                disk.remove(&self.name(&file)).or_else(|error| {
-                    if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
-                })?;
+                self.remove(&self.name(&file))?;
             }
         }
-        Ok(())
+        self.prune_day_sums(&needed, expired_before_ms)
     }
-}
 
-fn overlap(one: &Numbers, other: &Numbers) -> bool {
-    one.start < other.end && other.start < one.end
+    pub(super) fn remove(&self, name: &str) -> io::Result<()> {
+        match RealDisk::new(&self.directory)?.remove(name) {
+            // Another node may do the same.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
 }

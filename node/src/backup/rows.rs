@@ -9,7 +9,7 @@ use super::error::BackupError;
 use crate::storage::DiskFile;
 use crate::storage::codec::Cursor;
 use crate::storage::disk::read_up_to;
-use crate::storage::usage::{Block, Numbers};
+use crate::storage::usage::{Block, DaySums, Numbers};
 use crate::usage::UsageRecord;
 
 /// The first bytes of the mark of a gap. The last one is the version of the format.
@@ -86,6 +86,13 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
+    /// The next of the daily sums, which come before all rows; `None` after the last ones.
+    pub(super) fn next_day_sums(&mut self) -> io::Result<Option<DaySums>> {
+        let sums = DaySums::read_at(self.file.as_ref(), self.offset)?;
+        self.offset += sums.as_ref().map_or(0, |sums| sums.head.bytes as u64);
+        Ok(sums)
+    }
+
     /// The next piece; `None` after the last one.
     pub(super) fn next(&mut self) -> Result<Option<Piece>, BackupError> {
         let Numbers { start, end } = self.numbers;
@@ -108,6 +115,7 @@ impl Blocks {
     /// Reads all blocks. Returns the gaps.
     pub(super) fn check(mut self) -> Result<Vec<Numbers>, BackupError> {
         let mut gaps: Vec<Numbers> = Vec::new();
+        while self.next_day_sums()?.is_some() {}
         while let Some(piece) = self.next()? {
             match (piece, gaps.last_mut()) {
                 (Piece::Gap(gap), Some(last)) if last.end == gap.start => last.end = gap.end,

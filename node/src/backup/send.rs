@@ -7,7 +7,9 @@
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use holdfast_ledger::BookSnapshot;
+use holdfast_ledger::rules::ROWS_IN_COLUMNS;
 use holdfast_proto::records::encode_record;
 use holdfast_proto::v1::save_backup_response::Part;
 use holdfast_proto::{ErrorReason, Failure, v1};
@@ -118,6 +120,8 @@ impl BackupSender {
         let header = book.header();
         let record = self.record.clone();
         let end = header.last_row + 1;
+        // Earlier releases would refuse a backup with daily sums.
+        let may_have_sums = header.rules_version >= ROWS_IN_COLUMNS;
         let rows = || record.as_ref().map(|record| record.kept().start.min(end)..end);
         let mut progress = v1::BackupProgress {
             revision: header.revision,
@@ -144,6 +148,9 @@ impl BackupSender {
         self.push(Ok(part(Part::Block(head.into()))))?;
         self.send_snapshot(file.as_ref(), snapshot_bytes)?;
         if let Some((record, usage)) = record.zip(usage) {
+            if may_have_sums {
+                bytes += self.send_day_sums(&record, end)?;
+            }
             bytes += self.send_rows(&record, usage.numbers, &mut progress)?;
             self.push(Ok(part(Part::Progress(v1::BackupProgress { bytes, ..progress }))))?;
         }
@@ -166,6 +173,27 @@ impl BackupSender {
         Ok(())
     }
 
+    /// Sends the daily sums of rows before `end`. Returns their length, bytes.
+    fn send_day_sums(&mut self, record: &UsageRecord, end: u64) -> Result<u64, BackupSendError> {
+        let mut bytes = 0;
+        for head in record.day_sums.list() {
+            if let Some(sums) =
+                record.day_sums.read(head.numbers.start)?.filter(|sums| sums.head.numbers.end <= end)
+            {
+                bytes += self.send_bytes(&sums.stored)?;
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Returns their length.
+    fn send_bytes(&mut self, bytes: &Bytes) -> Result<u64, BackupSendError> {
+        for piece in bytes.chunks(BACKUP_BLOCK_BYTES) {
+            self.push(Ok(part(Part::Block(bytes.slice_ref(piece)))))?;
+        }
+        Ok(bytes.len() as u64)
+    }
+
     /// Sends the blocks with exactly these rows. Returns their length, bytes.
     fn send_rows(
         &mut self,
@@ -177,10 +205,7 @@ impl BackupSender {
         while let Some(rows) = Piece::take(record, &mut numbers)? {
             let stored = rows.encode()?;
             progress.records_written += rows.numbers().end - rows.numbers().start;
-            bytes += stored.len() as u64;
-            for piece in stored.chunks(BACKUP_BLOCK_BYTES) {
-                self.push(Ok(part(Part::Block(stored.slice_ref(piece)))))?;
-            }
+            bytes += self.send_bytes(&stored)?;
             self.push(Ok(part(Part::Progress(*progress))))?;
         }
         Ok(bytes)

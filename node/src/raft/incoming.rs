@@ -18,7 +18,7 @@ use super::wire;
 use crate::failpoints::Point;
 use crate::peers::transport::{AppendRequests, AppendResponses, Peer, PeerError, Reply, SnapshotParts, hit};
 use crate::storage::identity::Identity;
-use crate::usage::{UsageRecord, blocks_to_copy};
+use crate::usage::{UsageRecord, blocks_to_copy, day_sums_to_copy};
 
 /// The server for the peers of one node. Transports call it.
 pub struct PeerServer<R: AsyncRuntime> {
@@ -207,16 +207,22 @@ impl<R: AsyncRuntime> PeerServer<R> {
         let from = self.shared.check_request(&request.envelope)?;
         let record = self.record.clone();
         let read = move || {
-            Ok((blocks_to_copy(&record, request.first..request.last.saturating_add(1))?, record.kept().start))
+            let mut copied = v1::CopyRowsResponse::default();
+            match &request.sums {
+                Some(wanted) => copied.sums = day_sums_to_copy(&record, wanted)?,
+                None => {
+                    copied.blocks = blocks_to_copy(&record, request.first..request.last.saturating_add(1))?
+                }
+            }
+            Ok(v1::CopyRowsResponse { first_kept: record.kept().start, ..copied })
         };
         let read = self.offload.run::<R, _>(read).await;
-        let (blocks, first_kept) =
+        let copied =
             read.map_err(|error| PeerError::Unreachable(format!("cannot read the usage record: {error}")))?;
         Ok(v1::CopyRowsResponse {
             envelope: Some(self.reply_envelope(&from)),
-            blocks,
-            first_kept,
             lost_before: self.record.segments.lost_before(),
+            ..copied
         })
     }
 

@@ -255,10 +255,11 @@ impl Schedule {
         tracing::info!(file = %path.display(), revision, "wrote and checked a backup");
         let folder = self.folder.clone();
         let BackupPolicy { keep, every_ms, .. } = self.policy;
+        let expired_before_ms = cx.node.now_ms().saturating_sub(cx.node.record().retention.age_ms);
         let prune = move || {
             folder.remove_extra(at_s, every_ms / 1_000)?;
             folder.prune(at_s, keep)?;
-            rows.prune()
+            rows.prune(expired_before_ms)
         };
         if let Err(error) = run_blocking(prune).await {
             self.fail("old backups cannot be removed", &error);

@@ -14,7 +14,7 @@ use crate::raft::Offload;
 use crate::raft::shared::Shared;
 use crate::storage::Identity;
 use crate::storage::disk::is_full;
-use crate::storage::usage::{Appender, Block, Numbers};
+use crate::storage::usage::{Appender, Block, DaySums, Numbers, SumsHead, overlap};
 use crate::usage::UsageRecord;
 
 /// The task.
@@ -119,11 +119,18 @@ impl<R: AsyncRuntime> RowRepair<R> {
     ) -> io::Result<Result<u64, PeerError>> {
         let mut appender = Appender::new(Arc::clone(&self.record.segments), self.record.bounds);
         let peer_result = loop {
+            let request =
+                v1::CopyRowsRequest { first: numbers.start, last: numbers.end - 1, ..Default::default() };
             let v1::CopyRowsResponse { first_kept, lost_before, blocks, .. } =
-                match self.ask(peer, to, &numbers).await {
+                match self.ask(peer, to, request).await {
                     Ok(answer) => answer,
                     Err(error) => break Err(error),
                 };
+            if let Err(error) =
+                self.copy_day_sums(peer, to, numbers.start..numbers.end.min(first_kept)).await?
+            {
+                break Err(error);
+            }
 
             // Append the received blocks. The closure takes the appender, and returns it with the next row to ask for.
             let record = Arc::clone(&self.record);
@@ -160,17 +167,58 @@ impl<R: AsyncRuntime> RowRepair<R> {
         self.offload.run::<R, _>(move || appender.close()).await.map(|()| peer_result)
     }
 
+    /// Copies the daily sums that another member has of rows that it has removed. The errors are as for [`RowRepair::copy`].
+    async fn copy_day_sums(
+        &self,
+        peer: &dyn Peer,
+        to: &Identity,
+        removed: Numbers,
+    ) -> io::Result<Result<(), PeerError>> {
+        for mut numbers in self.record.day_sums.missing(removed) {
+            while !numbers.is_empty() {
+                let sums = match self.fetch_day_sums(peer, to, numbers.start).await {
+                    Ok(Some(sums)) if overlap(&sums.head.numbers, &numbers) => sums,
+                    Ok(_) => break,
+                    Err(error) => return Ok(Err(error)),
+                };
+                numbers.start = sums.head.numbers.end;
+                let record = Arc::clone(&self.record);
+                self.offload.run::<R, _>(move || record.day_sums.put(&sums)).await?;
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// The member's first daily sums that end after a row. They may need several messages.
+    async fn fetch_day_sums(
+        &self,
+        peer: &dyn Peer,
+        to: &Identity,
+        row: u64,
+    ) -> Result<Option<DaySums>, PeerError> {
+        let mut stored = Vec::new();
+        loop {
+            let sums = Some(v1::WantedSums { row, offset: stored.len() as u32 });
+            let part = self.ask(peer, to, v1::CopyRowsRequest { sums, ..Default::default() }).await?.sums;
+            stored.extend_from_slice(&part);
+            if part.is_empty() || SumsHead::read(&stored).is_none_or(|head| head.bytes <= stored.len()) {
+                break;
+            }
+        }
+        if stored.is_empty() {
+            return Ok(None);
+        }
+        let changed = || PeerError::Unreachable("its daily sums have changed during the copy".to_owned());
+        DaySums::decode(stored.into()).map(Some).ok_or_else(changed)
+    }
+
     async fn ask(
         &self,
         peer: &dyn Peer,
         to: &Identity,
-        numbers: &Numbers,
+        request: v1::CopyRowsRequest,
     ) -> Result<v1::CopyRowsResponse, PeerError> {
-        let request = v1::CopyRowsRequest {
-            envelope: Some(self.shared.envelope(to)),
-            first: numbers.start,
-            last: numbers.end - 1,
-        };
+        let request = v1::CopyRowsRequest { envelope: Some(self.shared.envelope(to)), ..request };
         let sent = R::Instant::now();
         let answer = peer.copy_rows(request, USAGE_COPY_TIMEOUT).await?;
         self.shared.check_answer(&answer.envelope, to, Some(sent))?;

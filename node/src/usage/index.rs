@@ -18,7 +18,7 @@ use crate::limits::{USAGE_DAY_KEYS_MAX, USAGE_HOUR_KEYS_MAX, USAGE_HOUR_ROWS_MAX
 use crate::storage::usage::{Block, Numbers, Tree, UsageIndex, View};
 
 const HOUR_MS: u64 = 3_600_000;
-const DAY_MS: u64 = 24 * HOUR_MS;
+pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// With 16 bits for a value and 8 probes, a filter is wrong about one block in 1 700.
 const FILTER_BYTES_PER_VALUE: usize = 2;

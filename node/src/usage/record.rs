@@ -20,7 +20,9 @@ use crate::limits::{
     USAGE_BLOCK_AGE_MS, USAGE_BLOCK_BYTES, USAGE_BYTES_ON_UNKNOWN_DISK, USAGE_MESSAGE_BLOCK_BYTES,
     USAGE_SEGMENT_AGE_MS, USAGE_SEGMENT_BYTES, USAGE_WAITING_BYTES_MAX,
 };
-use crate::storage::usage::{Appender, Block, Format, Numbers, SegmentBounds, Segments, without};
+use crate::storage::usage::{
+    Appender, Block, DaySumFiles, Format, Numbers, SegmentBounds, Segments, without,
+};
 use crate::storage::{Disk, DiskSpace};
 
 /// How long rows are kept.
@@ -93,6 +95,7 @@ pub struct UsageRecord {
     /// See [`UsageRecord::bytes_max`].
     pub(super) bytes_max: AtomicU64,
     pub(crate) segments: Arc<Segments>,
+    pub(crate) day_sums: DaySumFiles,
     pub(crate) bounds: SegmentBounds,
     waiting: Mutex<UnwrittenRows>,
     appender: Mutex<Appender>,
@@ -113,7 +116,8 @@ impl UsageRecord {
     /// Opens the record in a data directory.
     pub fn open(disk: Arc<dyn Disk>, cluster_id: &str, retention: Retention) -> io::Result<UsageRecord> {
         let segments = Arc::new(Segments::open(Arc::clone(&disk))?);
-        let bytes_max = retention.compute_bytes_max(disk.space()?, segments.bytes(), 0);
+        let day_sums = DaySumFiles::open(Arc::clone(&disk))?;
+        let bytes_max = retention.compute_bytes_max(disk.space()?, segments.bytes() + day_sums.bytes(), 0);
         // Retention removes whole segments, so each is a small part of what is kept.
         let bounds = SegmentBounds {
             bytes: USAGE_SEGMENT_BYTES.min(bytes_max / 16),
@@ -126,6 +130,7 @@ impl UsageRecord {
             bytes_max: AtomicU64::new(bytes_max),
             appender: Mutex::new(Appender::new(Arc::clone(&segments), bounds)),
             segments,
+            day_sums,
             bounds,
             waiting: Mutex::new(UnwrittenRows { missing: Some(0), ..UnwrittenRows::default() }),
             is_writing: AtomicBool::new(false),
@@ -166,7 +171,9 @@ impl UsageRecord {
         let currency = book.plan().and_then(|published| published.plan.currency.as_deref());
         let context = RowContext { record: self.id_for(book), at_ms, currency, legs: &rows.legs };
         let (format, bytes_max) = if book.rules_version() >= ROWS_IN_COLUMNS {
-            (Format::Columns, USAGE_BLOCK_BYTES)
+            // Retention removes whole blocks, so a small record has small ones.
+            let segment_bytes = usize::try_from(self.bounds.bytes).unwrap_or(usize::MAX);
+            (Format::Columns, segment_bytes.clamp(USAGE_MESSAGE_BLOCK_BYTES, USAGE_BLOCK_BYTES))
         } else {
             (Format::Messages, USAGE_MESSAGE_BLOCK_BYTES)
         };
@@ -231,9 +238,9 @@ impl UsageRecord {
         missing
     }
 
-    /// The size of the segments.
+    /// The size of the segments and the daily sums.
     pub fn bytes(&self) -> u64 {
-        self.segments.bytes()
+        self.segments.bytes() + self.day_sums.bytes()
     }
 
     /// The size at which the oldest segments are removed.

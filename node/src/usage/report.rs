@@ -2,7 +2,7 @@
 //! possible, it uses the daily sums in the index, and then the hourly ones. It reads only the remaining rows.
 //! Adjustments are summed apart from the usage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use hashbrown::HashMap;
 use holdfast_proto::usage::{self, Field, FieldSet, Selector, Sums, field, read_row};
@@ -11,10 +11,11 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::block_sums::BlockSums;
+use super::day_sums::{SummedRange, is_kept};
 use super::sums::{StoredSums, add};
 use super::{Reader, RowsError, Scan};
 use crate::limits::{USAGE_GROUPINGS_MAX, USAGE_KEYS_REMEMBERED_MAX};
-use crate::storage::usage::{Numbers, Tree};
+use crate::storage::usage::{Numbers, SumsHead, Tree};
 
 /// The shortest period. The offset of every time zone is a multiple of it.
 const MINUTE_MS: u64 = 60_000;
@@ -65,6 +66,12 @@ impl Grouping {
             GroupingColumn::Period(_) => FieldSet::default(),
         });
         of_columns.chain([FieldSet::of(&[field::CURRENCY])]).collect()
+    }
+
+    /// Whether these daily sums have its columns, and lie in one period.
+    fn fits_day_sums(&self, head: &SumsHead) -> bool {
+        self.by.iter().all(|by| !matches!(by, GroupingColumn::Field(field) if !is_kept(field)))
+            && self.periods(head.times.0) == self.periods(head.times.1)
     }
 
     /// The value of each period at an instant.
@@ -136,6 +143,8 @@ fn counts_only_rows(sums: &Sums) -> bool {
 /// A report while its rows are added up.
 pub struct Lines {
     grouping: Grouping,
+    /// The sums of removed rows that are not added yet. They come before the rows.
+    day_sums: VecDeque<SumsHead>,
     scan: Scan,
     fields: ValueInterner,
     periods: ValueInterner,
@@ -156,6 +165,7 @@ impl Lines {
         let (fields, periods, by_key, sums) = Default::default();
         Lines {
             scan: Scan::of(numbers, &selector),
+            day_sums: VecDeque::new(),
             grouping,
             fields,
             periods,
@@ -167,6 +177,41 @@ impl Lines {
         }
     }
 
+    /// A report on a time range, with what it covers. 0 stands for an open end.
+    ///
+    /// # Errors
+    /// As for [`Reader::between`], unless daily sums can replace the removed rows.
+    pub fn between(
+        reader: &mut Reader<'_>,
+        (from_ms, until_ms): (u64, u64),
+        now_ms: u64,
+        selector: Selector,
+        grouping: Grouping,
+    ) -> Result<(Lines, v1::UsageCoverage), RowsError> {
+        let mut coverage = reader.coverage(from_ms, until_ms, now_ms)?;
+        let fits = |head: &SumsHead| selector.tests_only(is_kept) && grouping.fits_day_sums(head);
+        let summed = reader.find_day_sums(from_ms, until_ms)?.filter(|range| range.sums.iter().all(fits));
+        let Some(SummedRange { sums, first, rows }) = summed else {
+            let numbers = reader.between(from_ms, until_ms)?;
+            coverage.rows_in_gaps = reader.count_in_accepted_gaps(&numbers);
+            return Ok((Lines::new(numbers, selector, grouping), coverage));
+        };
+        match sums.first() {
+            // Earlier rows may have had the same time.
+            Some(oldest) if from_ms == 0 && first > 1 => coverage.from_ms = oldest.times.0 + 1,
+            _ => (coverage.from_ms, coverage.cause) = (from_ms, String::new()),
+        }
+        coverage.until_ms = if until_ms == 0 { now_ms } else { until_ms.min(now_ms) }.max(coverage.from_ms);
+        coverage.rows_in_gaps = reader.count_in_accepted_gaps(&(first..rows.end));
+        coverage.daily_sums_until_ms = sums.last().map_or(0, |newest| newest.times.1 + 1);
+        Ok((Lines { day_sums: sums.into(), ..Lines::new(rows, selector, grouping) }, coverage))
+    }
+
+    /// The number of the last row that it covers.
+    pub fn last_row(&self) -> u64 {
+        self.scan.numbers.end - 1
+    }
+
     /// Of the report rows that differ only in their period, keeps only the latest.
     pub fn keep_only_latest_period(&mut self) {
         self.latest_periods = Some(HashMap::new());
@@ -174,7 +219,8 @@ impl Lines {
 
     /// How many rows are not added yet.
     pub fn rows_left(&self) -> u64 {
-        self.scan.numbers.end - self.scan.numbers.start
+        let ranges = self.day_sums.iter().map(|head| &head.numbers).chain([&self.scan.numbers]);
+        ranges.map(|numbers| numbers.end - numbers.start).sum()
     }
 
     /// The number of report rows so far.
@@ -184,7 +230,32 @@ impl Lines {
 
     /// Adds the next rows. Returns false after the last one.
     pub fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, RowsError> {
-        self.add_next(reader).map(|()| self.rows_left() > 0)
+        match self.day_sums.pop_front() {
+            Some(head) => self.add_day_sums(reader, &head)?,
+            None => self.add_next(reader)?,
+        }
+        Ok(self.rows_left() > 0)
+    }
+
+    fn add_day_sums(&mut self, reader: &Reader<'_>, head: &SumsHead) -> Result<(), RowsError> {
+        let gone = || RowsError::Gone(reader.kept.start);
+        let stored = reader.record.day_sums.read(head.numbers.start)?.ok_or_else(gone)?;
+        if stored.head.numbers != head.numbers {
+            // The record has removed more rows of that day meanwhile. The sums replace them too, if the report has them all.
+            let rows = &mut self.scan.numbers;
+            let goes_on =
+                rows.start == head.numbers.end && (rows.start..=rows.end).contains(&stored.head.numbers.end);
+            if !goes_on || !self.grouping.fits_day_sums(&stored.head) {
+                return Err(gone());
+            }
+            rows.start = stored.head.numbers.end;
+        }
+        let plain = stored.decompress()?;
+        let period = self.period(head.times.0);
+        for (key, sums) in &StoredSums::decode(&plain).ok_or_else(gone)?.sums {
+            self.add(key, period, sums)?;
+        }
+        Ok(())
     }
 
     fn add_next(&mut self, reader: &mut Reader<'_>) -> Result<(), RowsError> {

@@ -12,7 +12,7 @@ use holdfast_proto::usage::{SUMS, Sums};
 
 use crate::storage::usage::{Numbers, Tree, UsageIndex};
 
-/// The sums of a range of rows, as the index stores them. `S` is `SumsAt` for writing.
+/// The sums of a range of rows, as the index and the files of daily sums store them. `S` is `SumsAt` for writing.
 #[derive(bincode::Encode, bincode::BorrowDecode)]
 pub(super) struct StoredSums<'a, S> {
     /// The times of its first and its last row, ms.
@@ -129,6 +129,16 @@ impl OpenSums {
 
     /// Stores the sums, and begins new ones.
     pub(super) fn store(&mut self, index: &UsageIndex, tree: Tree) {
+        if !self.numbers.is_empty()
+            && let Ok(value) = self.encode()
+        {
+            index.put(tree, &self.numbers, &value);
+        }
+        self.clear();
+    }
+
+    /// As [`StoredSums::decode`] reads them.
+    pub(super) fn encode(&self) -> Result<Vec<u8>, EncodeError> {
         let listed = self
             .positions
             .iter()
@@ -136,11 +146,10 @@ impl OpenSums {
         let mut stored = StoredSums { times: self.times, sums: listed.collect() };
         // Similar keys are compressed better next to each other.
         stored.sums.sort_unstable_by_key(|(key, _)| *key);
-        if !self.numbers.is_empty()
-            && let Ok(value) = bincode::encode_to_vec(stored, bincode::config::standard())
-        {
-            index.put(tree, &self.numbers, &value);
-        }
+        bincode::encode_to_vec(stored, bincode::config::standard())
+    }
+
+    pub(super) fn clear(&mut self) {
         (self.numbers, self.times) = Default::default();
         self.key_bytes.clear();
         self.sums.clear();
@@ -154,6 +163,15 @@ mod tests {
     use rand_chacha::ChaCha8Rng;
 
     use super::*;
+
+    #[test]
+    fn the_stored_bytes_of_sums_stay() {
+        let mut open = OpenSums::default();
+        open.extend(1..3, (5, 300));
+        open.add(b"key", &std::array::from_fn(|index| 3 - index as i128));
+        let stored = b"\x05\xfb\x2c\x01\x01\x03key\x06\x04\x02\x00\x01\x03\x05\x07\x09\x0b\x0d\x0f\x11";
+        assert_eq!(open.encode().ok().as_deref(), Some(&stored[..]));
+    }
 
     #[test]
     fn sums_of_any_size_and_sign_stay_exact() {

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use holdfast_proto::v1;
 
 use super::UsageRecord;
 use crate::limits::USAGE_COPY_BYTES;
@@ -32,6 +33,17 @@ pub(crate) fn blocks_to_copy(record: &UsageRecord, numbers: Numbers) -> io::Resu
     Ok(blocks)
 }
 
+/// A part of the first daily sums that end after a row, for another member. Empty if there are none.
+pub(crate) fn day_sums_to_copy(record: &UsageRecord, wanted: &v1::WantedSums) -> io::Result<Bytes> {
+    for head in record.day_sums.list().into_iter().filter(|head| head.numbers.end > wanted.row) {
+        if let Some(sums) = record.day_sums.read(head.numbers.start)? {
+            let rest = sums.stored.slice(sums.stored.len().min(wanted.offset as usize)..);
+            return Ok(rest.slice(..rest.len().min(USAGE_COPY_BYTES)));
+        }
+    }
+    Ok(Bytes::new())
+}
+
 impl UsageRecord {
     /// Lets the record's maximum size follow the free space. `needed_bytes`: what the log and the next snapshot need of that.
     pub(crate) fn fit_to_disk(&self, needed_bytes: u64) {
@@ -43,7 +55,7 @@ impl UsageRecord {
     }
 
     /// Removes the oldest segments while they are too old at `now_ms`, or the record is too large.
-    pub(crate) fn remove_old(&self, now_ms: u64) -> io::Result<()> {
+    pub fn remove_old(&self, now_ms: u64) -> io::Result<()> {
         while let Some(oldest) = self.segments.oldest() {
             let is_too_large = self.bytes() > self.bytes_max();
             // A segment is as old as its last row. If that row is missing, use the first row after the gap.
@@ -64,7 +76,30 @@ impl UsageRecord {
                     "the usage record is full, so rows are removed before usage.retention_ms ends; see docs/operate/alerts.md#holdfastusagerecordfull"
                 );
             }
-            self.segments.remove_before(oldest.end)?;
+            if is_old {
+                self.segments.remove_before(oldest.end)?;
+            } else {
+                self.replace_with_day_sums(oldest.end)?;
+            }
+            self.remove_old_day_sums(now_ms)?;
+        }
+        self.remove_old_day_sums(now_ms)
+    }
+
+    /// Daily sums may take half of the record, so that it still has recent rows.
+    fn remove_old_day_sums(&self, now_ms: u64) -> io::Result<()> {
+        for oldest in self.day_sums.list() {
+            let is_old = now_ms.saturating_sub(oldest.times.1) > self.retention.age_ms;
+            if !is_old && self.day_sums.bytes() <= self.bytes_max() / 2 {
+                break;
+            }
+            if !is_old {
+                tracing::warn!(
+                    bytes_max = self.bytes_max(),
+                    "the usage record is so full that it removes daily sums too"
+                );
+            }
+            self.day_sums.remove(&oldest)?;
         }
         Ok(())
     }
@@ -125,8 +160,17 @@ mod tests {
         }
         assert_eq!(by_age.removed_early.load(Ordering::Relaxed), 0);
 
-        let by_size = record(Retention { age_ms: 400 * DAY_MS, bytes_max: 5 * by_age.bytes() });
+        assert_eq!(by_age.day_sums.bytes(), 0);
+
+        let bytes_max = 10 * by_age.bytes();
+        let by_size = record(Retention { age_ms: 400 * DAY_MS, bytes_max });
         by_size.remove_old(20 * DAY_MS).unwrap();
-        assert_eq!((by_size.segments.first_kept(), by_size.removed_early.load(Ordering::Relaxed)), (16, 15));
+        let first_kept = by_size.segments.first_kept();
+        assert_eq!(by_size.removed_early.load(Ordering::Relaxed), first_kept - 1);
+        assert!((11..=16).contains(&first_kept) && by_size.bytes() <= bytes_max, "{first_kept}");
+        assert!((1..=bytes_max / 2).contains(&by_size.day_sums.bytes()));
+        assert_eq!(by_size.day_sums.list().last().unwrap().numbers.end, first_kept);
+        by_size.remove_old(1_000 * DAY_MS).unwrap();
+        assert_eq!(by_size.day_sums.bytes(), 0);
     }
 }

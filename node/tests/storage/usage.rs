@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_ledger::ReservationId;
-use holdfast_node::storage::usage::{Appender, Block, Numbers, SegmentBounds, Segments};
+use holdfast_node::storage::usage::{Appender, Block, DaySums, Numbers, SegmentBounds, Segments};
 use holdfast_node::storage::{Disk, RealDisk};
 use holdfast_proto::field_writer::FieldWriter;
 use holdfast_proto::usage::FieldSet;
@@ -141,4 +141,12 @@ fn a_stored_block_of_columns_stays_readable() {
             assert_eq!(rows.get(number), expected);
         }
     }
+}
+
+#[test]
+fn the_head_of_daily_sums_stays() {
+    let sums = DaySums::encode(&(1..3), (4, 5), b"sums").unwrap();
+    let numbers = [1_u64, 3, 4, 5].map(u64::to_le_bytes).concat();
+    assert_eq!(sums.stored[..40], [&b"HFS\x01"[..], &numbers, &[4, 0, 0, 0]].concat());
+    assert_eq!(zstd::bulk::decompress(&sums.stored[52..], 100).unwrap(), b"sums");
 }

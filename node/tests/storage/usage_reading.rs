@@ -2,17 +2,29 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::rules::{ROWS_IN_COLUMNS, RULES_VERSION_MAX};
 use holdfast_ledger::{Book, Record};
-use holdfast_node::storage::usage::{Tree, UsageIndex};
+use holdfast_node::replica::Replica;
+use holdfast_node::storage::usage::{Format, Tree, UsageIndex};
 use holdfast_node::usage::{Grouping, Indexer, Lines, Reader, RowsError, Scan, UsageRecord, Verifier};
 use holdfast_proto::usage::{FieldSet, Selector, Sums, is, parse_filter, read_row};
 use holdfast_proto::v1;
 
 #[path = "../../examples/usage_figures/month.rs"]
 mod month;
-use month::{DAY_MS, START_MS, month};
+use month::{DAY_MS, START_MS};
 
 const REQUESTS: u64 = 3_000;
+const END_MS: u64 = START_MS + 30 * DAY_MS;
+
+fn month(
+    dir: &std::path::Path,
+    requests: u64,
+    users: u64,
+) -> Result<(Replica, Arc<UsageRecord>), month::Error> {
+    let record = month::open_record(dir, 0)?;
+    Ok((month::month(&record, requests, users, RULES_VERSION_MAX)?, record))
+}
 
 fn indexed(dir: &std::path::Path, record: &Arc<UsageRecord>) -> Arc<UsageIndex> {
     let index = Arc::new(UsageIndex::new(&dir.join("usage-index")));
@@ -31,8 +43,8 @@ fn report(
     filter: &str,
 ) -> Report {
     let selector = Selector::new(&[parse_filter(filter).unwrap()]).unwrap();
-    let mut report =
-        Lines::new(reader.between(from_ms, until_ms)?, selector, Grouping::new(by, zone).unwrap());
+    let grouping = Grouping::new(by, zone).unwrap();
+    let (mut report, _) = Lines::between(&mut reader, (from_ms, until_ms), END_MS, selector, grouping)?;
     while report.step(&mut reader)? {}
     Ok(report.finish())
 }
@@ -132,6 +144,74 @@ fn the_index_keeps_no_value_in_memory_and_is_built_again_after_damage() {
     let mut indexer = Indexer::new(record.clone(), index.clone());
     while indexer.step() {}
     assert_eq!(index.get(Tree::Days, &day), Some(sums));
+}
+
+#[test]
+fn rows_are_in_columns_only_if_the_rules_allow_it_and_reports_are_the_same() {
+    let reports = [(ROWS_IN_COLUMNS - 1, Format::Messages), (ROWS_IN_COLUMNS, Format::Columns)].map(
+        |(rules, format)| {
+            let dir = tempfile::tempdir().unwrap();
+            let record = month::open_record(dir.path(), 0).unwrap();
+            month::month(&record, 200, 30, rules).unwrap();
+            assert!(
+                record
+                    .kept()
+                    .step_by(7)
+                    .all(|number| record.block(number).unwrap().unwrap().format() == format)
+            );
+            report(Reader::new(&record, None), (0, 0), &["day", "key", "status"], "", "tokens>=30000")
+                .unwrap()
+        },
+    );
+    assert!(reports[0].len() > 50 && reports[0] == reports[1]);
+}
+
+#[test]
+fn a_bill_outlives_the_rows_that_a_full_record_removes() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (_, whole) = month(dirs[0].path(), 1_200, 3).unwrap();
+    let full = month::open_record(dirs[1].path(), whole.bytes() / 2).unwrap();
+    month::month(&full, 1_200, 3, RULES_VERSION_MAX).unwrap();
+    full.remove_old(END_MS).unwrap();
+    let first_ms = Reader::new(&full, None).row(full.kept().start).unwrap().at_ms;
+    assert!(first_ms > START_MS + 14 * DAY_MS && full.bytes() <= full.bytes_max());
+
+    let days = |first: u64, end: u64| (START_MS + first * DAY_MS, START_MS + end * DAY_MS);
+    for (times, by, zone, filter) in [
+        (days(0, 30), &["tenant", "user", "key", "model", "day"][..], "", "lane=enforced"),
+        (days(2, 5), &["month", "kind"], "Europe/Berlin", "key=key-1"),
+        ((0, 0), &["user"], "", "model!=model-1"),
+        ((days(9, 9).0, first_ms + DAY_MS + 1_234), &["answered_model"], "", "tenant=team-0"),
+    ] {
+        let found = report(Reader::new(&full, None), times, by, zone, filter).unwrap();
+        assert!(!found.is_empty());
+        assert_eq!(found, report(Reader::new(&whole, None), times, by, zone, filter).unwrap(), "{by:?}");
+    }
+    let by_nothing = Grouping::new(&[""; 0], "").unwrap();
+    let (_, coverage) =
+        Lines::between(&mut Reader::new(&full, None), days(0, 30), END_MS, Selector::default(), by_nothing)
+            .unwrap();
+    assert_eq!((coverage.from_ms, coverage.warning()), (START_MS, None));
+    assert!((first_ms - DAY_MS..=first_ms + 1).contains(&coverage.daily_sums_until_ms));
+
+    // Sums never give a figure that differs from that of the rows.
+    let is_gone = |times, by: &[&str], zone, filter| {
+        matches!(report(Reader::new(&full, None), times, by, zone, filter), Err(RowsError::Gone(_)))
+    };
+    assert!(is_gone(days(0, 30), &["cost-centre"], "", "user=user-1"));
+    assert!(is_gone(days(0, 30), &["user"], "", "status=200"));
+    assert!(is_gone(days(0, 30), &["day"], "Asia/Kolkata", "user=user-1"));
+    assert!(is_gone((START_MS + DAY_MS / 2, END_MS), &["user"], "", "user=user-1"));
+    assert!(is_gone((START_MS, START_MS + DAY_MS / 2), &["user"], "", "user=user-1"));
+    let oldest =
+        dirs[1].path().join("usage-sums").read_dir().unwrap().map(|file| file.unwrap().path()).min().unwrap();
+    let mut bytes = std::fs::read(&oldest).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    std::fs::write(oldest, bytes).unwrap();
+    assert!(
+        is_gone(days(0, 30), &["user"], "", "user=user-1")
+            && !is_gone(days(1, 30), &["user"], "", "user=user-1")
+    );
 }
 
 fn verify(mut book: Book, record: &UsageRecord, first: u64) -> v1::UsageCheck {

@@ -13343,6 +13343,9 @@ pub struct UsageCoverage {
     /// Only in reports: when this cluster has written its first row. After a restore, the last rows before that time may be lost.
     #[prost(uint64, tag = "5")]
     pub cluster_began_ms: u64,
+    /// Only in reports: before this time, daily sums replace rows that a full record has removed. The figures are exact. 0: none do.
+    #[prost(uint64, tag = "6")]
+    pub daily_sums_until_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchUsageRequest {
@@ -17393,6 +17396,18 @@ pub struct CopyRowsRequest {
     pub first: u64,
     #[prost(uint64, tag = "3")]
     pub last: u64,
+    /// Asks for daily sums instead of rows.
+    #[prost(message, optional, tag = "4")]
+    pub sums: ::core::option::Option<WantedSums>,
+}
+/// A part of the member's first daily sums that end after `row`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WantedSums {
+    #[prost(uint64, tag = "1")]
+    pub row: u64,
+    /// Where the part begins in their bytes.
+    #[prost(uint32, tag = "2")]
+    pub offset: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyRowsResponse {
@@ -17407,6 +17422,9 @@ pub struct CopyRowsResponse {
     /// A restore has lost the rows before this one.
     #[prost(uint64, tag = "4")]
     pub lost_before: u64,
+    /// The part of the daily sums that was asked for, as it is in their file. Empty: there are none.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub sums: ::prost::bytes::Bytes,
 }
 /// Generated client implementations.
 pub mod raft_client {

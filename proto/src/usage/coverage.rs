@@ -17,6 +17,9 @@ pub struct Coverage {
     cause: Option<String>,
     /// At most so many rows are missing, in gaps that an admin has accepted
     rows_in_gaps: u64,
+    /// Before this time, daily sums replace rows that a full record has removed
+    #[serde(skip_serializing_if = "Option::is_none")]
+    daily_sums_until: Option<Instant>,
 }
 
 impl From<&v1::UsageCoverage> for Coverage {
@@ -27,6 +30,7 @@ impl From<&v1::UsageCoverage> for Coverage {
             until: Instant(wire.until_ms),
             cause,
             rows_in_gaps: wire.rows_in_gaps,
+            daily_sums_until: (wire.daily_sums_until_ms > 0).then_some(Instant(wire.daily_sums_until_ms)),
         }
     }
 }
@@ -63,5 +67,14 @@ impl v1::UsageReport {
     /// As [`v1::UsageCoverage::warning`].
     pub fn warning(&self) -> Option<String> {
         self.coverage.as_ref()?.warning()
+    }
+
+    /// Says for which time it has used daily sums instead of rows. `None`: for none.
+    pub fn describe_daily_sums(&self) -> Option<String> {
+        let until_ms = Some(self.coverage.as_ref()?.daily_sums_until_ms).filter(|until_ms| *until_ms > 0)?;
+        Some(format!(
+            "the usage record was full, and has removed the rows before {}; the report uses their daily sums",
+            instant(until_ms)
+        ))
     }
 }

@@ -178,7 +178,12 @@ impl Selector {
     /// Whether the filters use only columns by which reports can group. Then they can be applied to stored sums instead
     /// of single rows.
     pub fn fits_sums(&self) -> bool {
-        self.conditions.iter().all(|condition| condition.field.groups())
+        self.tests_only(Field::groups)
+    }
+
+    /// Whether the filters use only such columns.
+    pub fn tests_only(&self, is_allowed: impl Fn(&Field) -> bool) -> bool {
+        self.conditions.iter().all(|condition| is_allowed(&condition.field))
     }
 
     /// The texts that an `=` filter allows in this column. `None` if no filter restricts the column to a list of texts.

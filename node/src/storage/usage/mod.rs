@@ -6,6 +6,7 @@
 
 mod block;
 mod compression;
+mod day_sums;
 mod index;
 mod index_files;
 mod messages;
@@ -15,8 +16,9 @@ mod segments;
 mod table;
 
 pub use block::{Block, Format, RowMessages};
+pub use day_sums::{DaySumFiles, DaySums, SumsHead};
 pub use index::{Tree, UsageIndex};
-pub use ranges::{Numbers, without};
+pub use ranges::{Numbers, overlap, without};
 pub(crate) use segments::intact_blocks;
 pub use segments::{Appender, SegmentBounds, Segments};
 pub use table::{Cell, Groups, RowWriter, View};

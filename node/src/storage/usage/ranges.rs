@@ -18,3 +18,8 @@ pub fn without(all: Numbers, holes: impl IntoIterator<Item = Numbers>) -> Vec<Nu
     }
     left
 }
+
+/// Whether two ranges have a row in common.
+pub fn overlap(one: &Numbers, other: &Numbers) -> bool {
+    one.start < other.end && other.start < one.end
+}

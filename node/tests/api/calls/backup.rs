@@ -79,7 +79,7 @@ async fn any_member_gives_a_backup_and_every_flipped_bit_is_found() {
 }
 
 /// A configuration with these ports, which nobody binds here.
-fn restored(folder: &Path, name: &str) -> NodeConfig {
+pub(super) fn restored(folder: &Path, name: &str) -> NodeConfig {
     let mut config = config(1, &folder.join(name));
     config.cluster_id = "later".into();
     for (port, at) in [(&mut config.client, 1), (&mut config.peer, 2), (&mut config.http, 3)] {

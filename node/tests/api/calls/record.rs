@@ -1,17 +1,20 @@
 //! The usage record of real nodes: rows, pages, cursors, retention, copies and repairs.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use holdfast_client::usage::{self, is};
 use holdfast_client::{Amounts, CallError, Client, Request, Unit};
-use holdfast_node::backup::{inspect, newest_in};
+use holdfast_node::backup::{inspect, newest_in, restore};
+use holdfast_node::storage::RealDisk;
+use holdfast_node::storage::usage::DaySumFiles;
 use holdfast_proto::ErrorReason;
 use holdfast_proto::v1::usage_record_client::UsageRecordClient;
 use holdfast_proto::v1::{self, UsageKind};
 
 use crate::client::*;
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::{Cluster, apart, eventually};
 
 const ROOMY: &str = "schema: admissionBudget.v1
 routes:
@@ -215,14 +218,71 @@ async fn rows_in_a_shared_backup_directory_age_out_unless_a_backup_needs_them() 
     eventually("its rows are removed", async || named(&first).is_empty().then_some(())).await;
 }
 
+/// The tokens in a report of all time, if it has used daily sums.
+async fn tokens_with_daily_sums(client: &Client) -> Option<String> {
+    let selection = Some(v1::UsageSelection { from_ms: 1, ..Default::default() });
+    let request = v1::UsageReportRequest { selection, by: vec!["tenant".into()], ..Default::default() };
+    let report = client.usage_report(request, |_, _| {}).await.ok()?;
+    report.describe_daily_sums()?;
+    Some(report.lines.first()?.sums["tokens"].clone())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn daily_sums_reach_a_member_that_was_away_and_both_kinds_of_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::found(3, |config| {
+        (config.snapshot.commands, config.snapshot.entries_kept) = (1_000, 0);
+        config.snapshot.log_bytes_max = config.snapshot.log_bytes;
+        (config.usage.bytes_max, config.backup.dir) = (1 << 20, folder.path().join("scheduled"));
+        config.backup.every_ms = 1_000;
+    });
+    let client = connected(&cluster).await;
+    let behind = (cluster.leader().await + 1) % 3;
+    cluster.stop(behind);
+    settle_many(&client, 1_200, 1_750).await;
+    let has_all = async |client: Client| {
+        let is_whole = async || tokens_with_daily_sums(&client).await.filter(|tokens| tokens == "8400");
+        eventually("the report has all tokens", is_whole).await;
+    };
+    for (_, config) in cluster.configs.iter().enumerate().filter(|(node, _)| *node != behind) {
+        has_all(client.at(&config.client.listen).with_stale_reads()).await;
+    }
+    cluster.start(behind);
+    has_all(client.at(&cluster.configs[behind].client.listen).with_stale_reads()).await;
+
+    let saved = folder.path().join("saved.backup");
+    let mut backup =
+        client.at(&cluster.configs[(behind + 1) % 3].client.listen).backup_with_usage().await.unwrap();
+    let mut bytes = Vec::new();
+    while let Some(more) = backup.next().await.unwrap() {
+        bytes.extend_from_slice(&more);
+    }
+    std::fs::write(&saved, bytes).unwrap();
+    let scheduled = eventually("a scheduled backup lacks the first rows", async || {
+        let (file, _) = newest_in(&folder.path().join("scheduled")).ok()?;
+        inspect(&file).ok()?.usage_rows.filter(|rows| rows.start > 1).map(|_| file)
+    })
+    .await;
+    cluster.stop_all(&[0, 1, 2]);
+    for (name, file) in [("from-saved", saved), ("from-scheduled", scheduled)] {
+        let config = super::backup::restored(folder.path(), name);
+        let first_row = apart(|| restore(&file, &config)).unwrap().usage_rows.unwrap().start;
+        let sums = DaySumFiles::open(Arc::new(RealDisk::new(&config.data_dir).unwrap())).unwrap();
+        assert!(first_row > 1 && sums.missing(1..first_row).is_empty(), "{name}: {:?}", sums.list());
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn rows_that_are_gone_or_lost_are_an_error_and_no_shorter_answer() {
     let cluster = Cluster::found(1, |config| config.usage.bytes_max = 1 << 20);
     let (client, began_ms) = (connected(&cluster).await, 1);
     settle_many(&client, 1_200, 1_750).await;
+    // Daily sums lack the route.
     let report = async |selection| {
-        client.usage_report(v1::UsageReportRequest { selection, ..Default::default() }, |_, _| {}).await
+        let request = v1::UsageReportRequest { selection, by: vec!["route".into()], ..Default::default() };
+        client.usage_report(request, |_, _| {}).await
     };
     // The node writes and removes segments in the background. The answers count only if it has removed none while they were read.
     let (status, errors, all, kept) = eventually("the oldest rows are removed", async || {

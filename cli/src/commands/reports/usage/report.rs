@@ -69,6 +69,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         }
     };
     warnings.extend(report.warning().map(|why| format!("the report lacks some usage: {why}")));
+    warnings.extend(report.describe_daily_sums());
     if csv {
         let own_unit = unit_name::is_own().then(unit_name::of_tokens);
         output::write(&usage::lines_csv(&by, &report.lines, own_unit))?;

@@ -167,6 +167,7 @@ export type Cluster = {
 
 export type Coverage = {
   cause: string | null;
+  daily_sums_until?: Instant | null;
   from: Instant | null;
   rows_in_gaps: Count;
   until: Instant;

@@ -100,15 +100,13 @@ pub(super) fn report(
     let grouping = Grouping::new(&wire.by, &wire.zone)?;
     let only_latest_period = wire.only_latest_period;
     run(cx, tenant, move |cx, reader| {
-        let numbers = reader.between(from_ms, until_ms)?;
-        let mut coverage = reader.coverage(from_ms, until_ms, cx.now_ms())?;
-        coverage.rows_in_gaps = reader.count_in_accepted_gaps(&numbers);
+        let (mut sums, mut coverage) =
+            Lines::between(reader, (from_ms, until_ms), cx.now_ms(), selector, grouping)?;
         coverage.cluster_began_ms = cx.replica().read(|book| book.record_began_ms());
         let began_at_ms = if coverage.cause.is_empty() { 0 } else { coverage.from_ms };
-        let rows = numbers.end - numbers.start;
-        let last = numbers.end - 1;
+        let rows = sums.rows_left();
+        let last = sums.last_row();
         let coverage = Some(coverage);
-        let mut sums = Lines::new(numbers, selector, grouping);
         if only_latest_period {
             sums.keep_only_latest_period();
         }

@@ -193,6 +193,9 @@ fn add_cause_of_removal(mut failure: Failure, reader: &mut Reader<'_>, now_ms: u
     let Ok(coverage) = reader.coverage(0, 0, now_ms) else { return failure };
     let Some(warning) = coverage.warning() else { return failure };
     failure.message += &format!(": {warning}");
+    if reader.has_day_sums() {
+        failure.message += ". Daily sums remain: a report can use them for whole days in UTC, by tenant, user, key and model";
+    }
     failure.with_metadata("first_at_ms", coverage.from_ms - 1).with_metadata("cause", coverage.cause)
 }
 
