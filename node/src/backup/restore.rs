@@ -129,9 +129,13 @@ fn write_rows(
         Ok(())
     };
 
-    row_files.read_day_sums(|sums| record.day_sums.put(sums))?;
-    while let Some(sums) = blocks.as_mut().map_or(Ok(None), Blocks::next_day_sums)? {
-        record.day_sums.put(&sums)?;
+    match &mut blocks {
+        Some(blocks) => {
+            while let Some(sums) = blocks.next_day_sums()? {
+                record.day_sums.put(&sums)?;
+            }
+        }
+        None => row_files.read_day_sums(|sums| record.day_sums.put(sums))?,
     }
 
     // First the rows in the backup file itself.

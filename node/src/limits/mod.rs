@@ -415,10 +415,6 @@ pub const USAGE_KEEPER_POLL: Duration = Duration::from_secs(1);
 
 /// The bytes of stored blocks after which a member ends its answer to another one.
 pub const USAGE_COPY_BYTES: usize = 768 << 10;
-const _: () = assert!(
-    USAGE_COPY_BYTES + crate::storage::limits::USAGE_BLOCK_BYTES_MAX
-        < holdfast_proto::limits::MESSAGE_BYTES_MAX
-);
 /// How long a member waits for that answer.
 pub const USAGE_COPY_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -77,7 +77,7 @@ impl BlockSums {
         self.times.value(number, field::AT_MS)
     }
 
-    /// How many of these rows were booked in the same minute or hour as the first one. Rows come in the order of their time.
+    /// How many of these rows were booked in the same minute, hour or day as the first one. Rows come in the order of their time.
     pub(super) fn count_in_first_span(&self, numbers: &[u64], span_ms: u64) -> usize {
         let first_span = numbers.first().map(|first| self.time_of(*first) / span_ms);
         numbers.partition_point(|number| Some(self.time_of(*number) / span_ms) == first_span)

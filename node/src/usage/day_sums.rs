@@ -103,6 +103,12 @@ impl Summing {
 impl UsageRecord {
     /// Removes the rows before a number, and keeps their sums.
     pub(super) fn replace_with_day_sums(&self, end: u64) -> io::Result<()> {
+        // After an operator has lowered the maximum, this repeats for minutes.
+        tracing::info!(
+            last = end - 1,
+            bytes = self.bytes(),
+            "replaces the oldest usage rows with daily sums"
+        );
         let sums = self.add_up_days(end)?;
         let store = || sums.iter().try_for_each(|sums| self.day_sums.put(sums));
         let has_no_room = |error: &io::Error| is_full(error.kind());

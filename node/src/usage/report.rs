@@ -302,12 +302,14 @@ impl Lines {
         };
         let mut rows = BlockSums::new(&block, key_fields)?;
         let mut key = Vec::new();
+        let has_periods = self.grouping.by.iter().any(|by| matches!(by, GroupingColumn::Period(_)));
+        let span_ms = if has_periods { MINUTE_MS } else { u64::MAX };
         let mut left = numbers.as_slice();
         while let Some(first) = left.first() {
             let period = self.period(rows.time_of(*first));
             let mut count = 0;
             while left.get(count).is_some_and(|next| self.period(rows.time_of(*next)) == period) {
-                count += rows.count_in_first_span(&left[count..], MINUTE_MS);
+                count += rows.count_in_first_span(&left[count..], span_ms);
             }
             for group in rows.add_up(&left[..count]).iter().filter(|group| group.is_summed()) {
                 self.add(rows.keys.encode_row(group.first, &mut key), period, &group.sums)?;

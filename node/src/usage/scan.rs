@@ -1,10 +1,12 @@
 //! Scans the usage record, one block after the other. A filter reads only its own columns, and is tested once for all rows of a block
 //! that are equal in them.
 
+use hashbrown::HashMap;
 use holdfast_proto::FieldError;
 use holdfast_proto::usage::{FieldSet, Selector, field, read_row};
 
 use super::{Needle, Reader, RowsError};
+use crate::limits::USAGE_KEYS_REMEMBERED_MAX;
 use crate::storage::usage::{Block, Numbers};
 
 /// Which rows [`Reader::step`] has still to read.
@@ -13,23 +15,37 @@ pub struct Scan {
     /// The rows that are left.
     pub numbers: Numbers,
     /// Whether to begin at their end.
-    pub newest_first: bool,
+    newest_first: bool,
     /// Only the rows that pass are read.
-    pub selector: Selector,
+    pub(super) selector: Selector,
     /// The values that the scan looks for. A block may be skipped if the index shows that it fails to match one of
     /// these needles.
     pub needles: Vec<Needle>,
+    /// Whether rows with these encoded names pass. The same names come again in the next block.
+    verdicts: HashMap<Vec<u8>, bool>,
 }
 
 impl Scan {
     /// Reads those of these rows that pass a selector, from the first one on.
     pub fn of(numbers: Numbers, selector: &Selector) -> Scan {
-        Scan { numbers, newest_first: false, selector: selector.clone(), needles: Needle::of(selector) }
+        Scan {
+            numbers,
+            newest_first: false,
+            selector: selector.clone(),
+            needles: Needle::of(selector),
+            verdicts: HashMap::new(),
+        }
     }
 
     /// Reads all these rows from the first one on.
     pub fn of_all(numbers: Numbers) -> Scan {
         Scan::of(numbers, &Selector::default())
+    }
+
+    /// Begins at the last row if `newest_first` is set.
+    #[must_use]
+    pub fn with_order(self, newest_first: bool) -> Scan {
+        Scan { newest_first, ..self }
     }
 
     /// Goes on behind these rows.
@@ -48,7 +64,7 @@ impl Scan {
     }
 
     /// Those of them that pass the selector.
-    pub(crate) fn select_rows(&self, block: &Block) -> Result<Vec<u64>, FieldError> {
+    pub(crate) fn select_rows(&mut self, block: &Block) -> Result<Vec<u64>, FieldError> {
         let numbers = self.list_rows(block);
         let fields = self.selector.stored_fields();
         if fields == FieldSet::default() {
@@ -56,16 +72,13 @@ impl Scan {
         }
         let view = block.view(fields)?;
         let mut bytes = Vec::new();
-        let mut admits = |number: &u64| {
-            Ok(self.selector.admits(&read_row(view.encode_row(*number, &mut bytes), *number, true)?))
-        };
+        let test = |number: &u64| self.test(view.encode_row(*number, &mut bytes), *number);
         // No column has a row's number, so rows that are equal in the view differ in it.
         let verdicts: Vec<bool> = if fields.has(field::NUMBER) {
-            numbers.iter().map(admits).collect::<Result<_, FieldError>>()?
+            numbers.iter().map(test).collect::<Result<_, _>>()?
         } else {
             let groups = view.group(&numbers);
-            let of_groups: Vec<bool> =
-                groups.firsts.iter().map(&mut admits).collect::<Result<_, FieldError>>()?;
+            let of_groups: Vec<bool> = groups.firsts.iter().map(test).collect::<Result<_, _>>()?;
             groups.of_rows.iter().map(|group| of_groups[*group as usize]).collect()
         };
         Ok(numbers
@@ -73,6 +86,18 @@ impl Scan {
             .zip(verdicts)
             .filter_map(|(number, passes)| passes.then_some(number))
             .collect())
+    }
+
+    /// Whether a row passes. It has only the selector's fields.
+    fn test(&mut self, row: &[u8], number: u64) -> Result<bool, FieldError> {
+        if let Some(passes) = self.verdicts.get(row) {
+            return Ok(*passes);
+        }
+        let passes = self.selector.admits(&read_row(row, number, true)?);
+        if self.selector.fits_sums() && self.verdicts.len() < USAGE_KEYS_REMEMBERED_MAX {
+            self.verdicts.insert(row.to_vec(), passes);
+        }
+        Ok(passes)
     }
 }
 

@@ -5,11 +5,15 @@ use std::io;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use holdfast_proto::limits::MESSAGE_BYTES_MAX;
 use holdfast_proto::v1;
 
 use super::UsageRecord;
 use crate::limits::USAGE_COPY_BYTES;
+use crate::storage::limits::USAGE_BLOCK_BYTES_MAX;
 use crate::storage::usage::Numbers;
+
+const _: () = assert!(USAGE_COPY_BYTES + USAGE_BLOCK_BYTES_MAX < MESSAGE_BYTES_MAX);
 
 /// Encodes this node's blocks with rows in `numbers`, for another member. Skips missing rows, and stops after about
 /// `USAGE_COPY_BYTES`.

@@ -144,7 +144,7 @@ fn a_scan_has_the_rows_that_pass_its_filter() {
     let record = record_with(&block, &dir);
     for filter in ["tenant=a", "kind=reversal", "number>=390", "total_ms>=9", "marks!=lost", "team="] {
         let selector = Selector::new(&[parse_filter(filter).unwrap()]).unwrap();
-        let mut scan = Scan { newest_first: true, ..Scan::of(5..ROWS, &selector) };
+        let mut scan = Scan::of(5..ROWS, &selector).with_order(true);
         let mut found = Vec::new();
         let mut take = |number, _: &[u8]| {
             found.insert(0, number);

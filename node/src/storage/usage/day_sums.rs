@@ -120,7 +120,7 @@ impl DaySumFiles {
         for path in names.iter().filter(|name| name.ends_with(".sums")).map(|name| format!("{DIR}/{name}")) {
             match SumsHead::read_at(disk.open(&path)?.as_ref(), 0)? {
                 Some(head) if path == path_of(head.numbers.start) => {
-                    drop(heads.insert(head.numbers.start, head))
+                    heads.insert(head.numbers.start, head);
                 }
                 _ => warn_of_damage(&path),
             }

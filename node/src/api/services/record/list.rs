@@ -144,7 +144,7 @@ impl RowQuery {
         let coverage =
             Some(v1::UsageCoverage { rows_in_gaps: reader.count_in_accepted_gaps(&numbers), ..coverage });
 
-        let mut scan = Scan { newest_first: self.newest_first, ..Scan::of(numbers.clone(), selector) };
+        let mut scan = Scan::of(numbers.clone(), selector).with_order(self.newest_first);
         let rows = self.scan_page(reader, &mut scan, &numbers)?;
 
         // The next cursor names the last scanned row, even if the selection has left that row out.

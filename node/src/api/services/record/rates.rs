@@ -189,7 +189,7 @@ impl RateList {
     ) -> Result<u64, RowsError> {
         let numbers = reader.kept_between(self.at_ms.saturating_sub(RATE_WINDOW_MS), 0)?;
         let start = numbers.start.max(numbers.end.saturating_sub(RATE_ROWS_MAX));
-        let mut scan = Scan { newest_first: true, ..Scan::of_all(start..numbers.end) };
+        let mut scan = Scan::of_all(start..numbers.end).with_order(true);
         let mut oldest_ms = self.at_ms;
         loop {
             let step = reader.step(&mut scan, FieldSet::ALL, |number, bytes| {

@@ -48,8 +48,8 @@ impl Context {
             let tenant = tenant.as_ref().map_or("", TenantId::as_str);
             let user = user.as_ref().map_or("", UserId::as_str);
             let filters = [is("kind", ["statement"]), is("tenant", [tenant]), is("user", ["", user])];
-            let needles = vec![Needle::of_statements(tenant, user)];
-            let mut scan = Scan { needles, ..Scan::of(1..last_row + 1, &Selector::new(&filters)?) };
+            let mut scan = Scan::of(1..last_row + 1, &Selector::new(&filters)?);
+            scan.needles = vec![Needle::of_statements(tenant, user)];
             let fields = FieldSet::of(&[field::AT_MS, field::STATEMENT]);
             let mut add_if_wanted = |number: u64, bytes: &[u8]| {
                 let row = read_row(bytes, number, false)?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 use holdfast_proto::field_writer::{FieldWriter, Nesting};
 use holdfast_proto::usage::{FieldSet, field};
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedMutRandom, IndexedRandom};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -20,7 +20,7 @@ fn put_any(out: &mut impl FieldWriter, shape: &mut ChaCha8Rng, values: &mut ChaC
     let id = ReservationId(values.random());
     for _ in 0..shape.random_range(0..12 >> depth) {
         let field = *[2, 3, 10, 13, 19, 70, (1 << 29) - 1].choose(shape).unwrap();
-        match shape.random_range(0..11) {
+        match shape.random_range(0..12) {
             0 => out.put_varint(field, *[0, 1, u64::MAX, 1 << 63, near].choose(values).unwrap()),
             1 => out.put_varint(field, near.wrapping_sub(values.random_range(0..300))),
             2 => out.put_fixed64(field, near),
@@ -37,6 +37,12 @@ fn put_any(out: &mut impl FieldWriter, shape: &mut ChaCha8Rng, values: &mut ChaC
                 let messages: [&[u8]; 5] =
                     [b"", b"\x0a\x02\x08\x07", b"\x0a\x01\x08", b"\x08\x01\x12\x05", b"\x0d1234"];
                 out.put_encoded(field, messages.choose(values).unwrap(), Nesting::AMOUNTS);
+            }
+            9 => {
+                // Texts of every short length that differ in one byte.
+                let mut text = vec![0; values.random_range(1..20)];
+                *text.choose_mut(values).unwrap() = values.random_range(0..2);
+                out.put_bytes(field, &text);
             }
             _ => out.put_message(field, |out| put_any(out, shape, values, depth + 1)),
         }

@@ -7,7 +7,7 @@ use hashbrown::hash_table::Entry;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use holdfast_ledger::ReservationId;
 use holdfast_proto::field_writer::{FieldWriter, Nesting};
-use holdfast_proto::usage::{FieldSet, ROW_NESTING};
+use holdfast_proto::usage::{FieldSet, ROW_NESTING, field};
 use prost::encoding::{WireType, decode_key, decode_varint};
 
 use super::{Column, Form, Key, ROOT, Row, Table};
@@ -19,11 +19,36 @@ const END: Key = Key(0);
 const SHAPE_COLUMN_BYTES: usize = 8;
 const COLUMN_BYTES: usize = 80;
 
+/// The length of a text, with its first and its last bytes. Most texts are short names, for which this is all. They are then looked up
+/// without reading the table's texts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Sketch {
+    length: u32,
+    ends: (u64, u64),
+}
+
+impl Sketch {
+    fn of(text: &[u8]) -> Sketch {
+        let ends = if let (Some(first), Some(last)) = (text.first_chunk(), text.last_chunk()) {
+            (u64::from_le_bytes(*first), u64::from_le_bytes(*last))
+        } else if let (Some(first), Some(last)) = (text.first_chunk(), text.last_chunk()) {
+            (u32::from_le_bytes(*first).into(), u32::from_le_bytes(*last).into())
+        } else {
+            (text.iter().fold(0, |bytes, byte| bytes << 8 | u64::from(*byte)), 0)
+        };
+        Sketch { length: text.len() as u32, ends }
+    }
+
+    fn is_whole(self) -> bool {
+        self.length <= 16
+    }
+}
+
 /// What a table needs only while rows are added.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lookups {
     /// The numbers of the texts.
-    texts: HashTable<u32>,
+    texts: HashTable<(Sketch, u32)>,
     hasher: DefaultHashBuilder,
     /// The keys of the row that is being written.
     keys: Vec<Key>,
@@ -59,7 +84,7 @@ impl Table {
     /// Adds some fields of a row that is in the wire format. `None`: it is malformed.
     pub(in crate::storage::usage) fn push_encoded(&mut self, row: &[u8], fields: FieldSet) -> Option<()> {
         let mut copied = None;
-        self.push(|out| copied = out.copy_fields(row, ROW_NESTING, |field| fields.has(field)));
+        self.push(|out| copied = out.copy_fields(row, ROW_NESTING, Wanted::OfRow(fields)));
         copied
     }
 
@@ -106,27 +131,25 @@ impl RowWriter<'_> {
 
     fn put_text(&mut self, field: u32, form: Form, text: &[u8]) {
         let Table { texts, text_bytes, lookups: Lookups { texts: numbers, hasher, .. }, .. } = &mut *self.0;
-        let text_of = |number: &u32| texts.get((*number).into());
+        let sketch = Sketch::of(text);
+        let hash = |sketch: Sketch, text: &[u8]| {
+            if sketch.is_whole() { hasher.hash_one(sketch) } else { hasher.hash_one(text) }
+        };
         let entry = numbers.entry(
-            hasher.hash_one(text),
-            |number| text_of(number) == text,
-            |number| hasher.hash_one(text_of(number)),
+            hash(sketch, text),
+            |(known, number)| *known == sketch && (sketch.is_whole() || texts.get((*number).into()) == text),
+            |(known, number)| hash(*known, texts.get((*number).into())),
         );
-        let number = match entry {
+        let (_, number) = match entry {
             Entry::Occupied(known) => *known.get(),
-            Entry::Vacant(place) => *place.insert(texts.push(text)).get(),
+            Entry::Vacant(place) => *place.insert((sketch, texts.push(text))).get(),
         };
         *text_bytes += text.len();
         self.put_value(field, form, number.into());
     }
 
     /// Takes fields from the wire format. `None`: the bytes are malformed, or have a wire type that no row uses.
-    fn copy_fields(
-        &mut self,
-        mut bytes: &[u8],
-        nesting: Nesting,
-        is_wanted: impl Fn(u32) -> bool,
-    ) -> Option<()> {
+    fn copy_fields(&mut self, mut bytes: &[u8], nesting: Nesting, wanted: Wanted) -> Option<()> {
         while !bytes.is_empty() {
             let (field, wire_type) = decode_key(&mut bytes).ok()?;
             let (number, text) = match wire_type {
@@ -141,21 +164,56 @@ impl RowWriter<'_> {
                 _ => return None,
             };
             match wire_type {
-                _ if !is_wanted(field) => {}
+                _ if !wanted.has(field) => {}
                 WireType::Varint => self.put_varint(field, number),
                 WireType::SixtyFourBit => self.put_fixed64(field, number),
                 _ => match nesting.of_field(field) {
-                    Some(nesting) => self.put_encoded(field, text, nesting),
+                    Some(nesting) => self.copy_message(field, text, nesting, wanted.within(field)),
                     None => self.put_bytes(field, text),
                 },
             }
         }
         Some(())
     }
+
+    fn copy_message(&mut self, field: u32, message: &[u8], nesting: Nesting, wanted: Wanted) {
+        let keys_before = self.0.lookups.keys.len();
+        let values_before = self.0.values.len();
+        let mut copied = None;
+        self.put_message(field, |out| copied = out.copy_fields(message, nesting, wanted));
+        // What has no columns is kept as it is.
+        if copied.is_none() {
+            self.0.lookups.keys.truncate(keys_before);
+            self.0.values.truncate(values_before);
+            self.put_bytes(field, message);
+        }
+    }
 }
 
-fn any_field(_: u32) -> bool {
-    true
+/// Which fields of a message are copied.
+#[derive(Clone, Copy)]
+enum Wanted {
+    OfRow(FieldSet),
+    OfDetails(FieldSet),
+    All,
+}
+
+impl Wanted {
+    fn has(self, field: u32) -> bool {
+        match self {
+            Wanted::OfRow(fields) => fields.has(field),
+            Wanted::OfDetails(fields) => fields.has_detail(field),
+            Wanted::All => true,
+        }
+    }
+
+    /// The same for the message in a field.
+    fn within(self, field: u32) -> Wanted {
+        match self {
+            Wanted::OfRow(fields) if field == field::DETAILS => Wanted::OfDetails(fields),
+            _ => Wanted::All,
+        }
+    }
 }
 
 impl FieldWriter for RowWriter<'_> {
@@ -192,15 +250,6 @@ impl FieldWriter for RowWriter<'_> {
     }
 
     fn put_encoded(&mut self, field: u32, message: &[u8], nesting: Nesting) {
-        let keys_before = self.0.lookups.keys.len();
-        let values_before = self.0.values.len();
-        let mut copied = None;
-        self.put_message(field, |out| copied = out.copy_fields(message, nesting, any_field));
-        // What has no columns is kept as it is.
-        if copied.is_none() {
-            self.0.lookups.keys.truncate(keys_before);
-            self.0.values.truncate(values_before);
-            self.put_bytes(field, message);
-        }
+        self.copy_message(field, message, nesting, Wanted::All);
     }
 }
